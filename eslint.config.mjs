@@ -116,7 +116,7 @@ export default tseslint.config(
   },
   {
     files: ["src/**"],
-    ignores: ["src/daemon/host/effects/**", "src/system/clock.ts"],
+    ignores: ["src/system/clock.ts", "src/system/random.ts"],
     rules: {
       "no-restricted-properties": ["error", ...impure],
       "no-console": "error",

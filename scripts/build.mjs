@@ -2,7 +2,7 @@
 import { chmodSync, cpSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { bundle, ENTRIES } from "./lib/bundle.mjs";
+import { ASSETS, bundle, ENTRIES } from "./lib/bundle.mjs";
 import { buildLibrary } from "./lib/library.mjs";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -22,8 +22,8 @@ const dist = join(root, "dist");
 rmSync(dist, { recursive: true, force: true });
 const [packages] = await Promise.all([bundle(ENTRIES, dist), buildLibrary(dist)]);
 writeFileSync(join(dist, "third-party-licences.txt"), licences(packages));
-for (const assets of ["ui/assets", "daemon/runtime/assets"]) {
-  cpSync(join(root, "src", assets), join(dist, assets), { recursive: true });
+for (const [from, to] of Object.entries(ASSETS)) {
+  cpSync(join(root, "src", from), join(dist, to), { recursive: true });
 }
 // The bundler writes mode 0644. npm corrects it at installation, but an unpacked tarball needs it
 // set.

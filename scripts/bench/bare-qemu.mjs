@@ -16,9 +16,7 @@ import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { compileProgram } from "../lib/program.mjs";
 
-const { MARK, REQUEST, encode } = await import(
-  await compileProgram("src/daemon/runtime/agent/frames.ts")
-);
+const { MARK, REQUEST, encode } = await import(await compileProgram("src/runtime/agent/frames.ts"));
 /** The descriptor at which QEMU gets the connection to the guest's agent. */
 const AGENT_FD = 5;
 

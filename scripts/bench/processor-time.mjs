@@ -33,7 +33,7 @@ export function readSpawnersCpuS(daemonPid) {
   return spawners.reduce((sum, pid) => sum + readCpuS(pid) + readChildrenCpuS(pid), 0);
 }
 
-export const { readMainThreadS } = await importTypeScript("src/daemon/cli/host-check/processes.ts");
+export const { readMainThreadS } = await importTypeScript("src/cli/host-check/processes.ts");
 
 /** Of the whole machine. The load average would also count work that has just ended. */
 export async function measureIdleCores(sampleMs) {

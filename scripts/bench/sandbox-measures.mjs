@@ -27,7 +27,7 @@ export async function startUntilOutput(daemon, request) {
   return sandbox;
 }
 
-export const { readPrivateMib } = await importTypeScript("src/daemon/cli/host-check/processes.ts");
+export const { readPrivateMib } = await importTypeScript("src/cli/host-check/processes.ts");
 
 /** Returns the pids of the VM and of its filter, which is its child. */
 export function listVmProcesses({ pid }) {
@@ -46,7 +46,7 @@ const readVmCpuS = (sandbox) =>
 
 /** Serves a download and an upload of that size on loopback. `flags` let guests reach them. */
 export async function serveTransfers(mib) {
-  const servers = await importTypeScript("src/daemon/cli/host-check/transfers.ts");
+  const servers = await importTypeScript("src/cli/host-check/transfers.ts");
   const transfers = await servers.serveTransfers();
   return {
     flags: ["--guest-network-allow", transfers.addresses.join()],

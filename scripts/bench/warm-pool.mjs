@@ -2,5 +2,5 @@
 import { importTypeScript } from "./typescript.mjs";
 
 export const { listProcesses, untilPoolIsIdle } = await importTypeScript(
-  "src/daemon/cli/host-check/processes.ts",
+  "src/cli/host-check/processes.ts",
 );

@@ -3,8 +3,8 @@ import { load, page } from "./page.mjs";
 
 async function createProgram(version) {
   const [{ runCli }, { registerLocal }] = await Promise.all([
-    load("daemon/cli/run.ts"),
-    load("daemon/cli/host/local.ts"),
+    load("cli/run.ts"),
+    load("cli/host/local.ts"),
   ]);
   const io = { out() {}, err() {}, env: {}, columns: 0 };
   let program;

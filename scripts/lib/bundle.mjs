@@ -13,20 +13,20 @@ import { checkNodeVersion } from "../setup/node-version.cjs";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const source = `${root}src/`;
 
-const MAIN = "daemon/main.ts";
+const MAIN = "cli/main.ts";
 /** Takes the place of MAIN in the output, and loads it. */
-const MAIN_LOADER = "daemon/host/code-cache/main.ts";
-const VM_WORKER = "daemon/runtime/qemu/worker-thread.ts";
+const MAIN_LOADER = "cli/code-cache/main.ts";
+const VM_WORKER = "runtime/qemu/worker-thread.ts";
 
 /** The executable, its helper programs and the worker threads, which are started by path. */
 export const ENTRIES = [
   MAIN,
-  "daemon/cli/host-check/cleaner.ts",
-  "daemon/host/bulk/bulk-thread.ts",
+  "cli/host-check/cleaner.ts",
+  "system/bulk/bulk-thread.ts",
   "daemon/host/memory-brake/brake-thread.ts",
-  "daemon/images/rootfs-thread.ts",
-  "daemon/runtime/nbd/main.ts",
-  "daemon/runtime/nbd/serving-thread.ts",
+  "images/rootfs-thread.ts",
+  "runtime/nbd/main.ts",
+  "runtime/nbd/serving-thread.ts",
   VM_WORKER,
   "daemon/proxy/proxy-thread.ts",
   "daemon/packets/packet-thread.ts",
@@ -58,6 +58,9 @@ export const COMPILER = {
   transform: { target: "node20.19" },
 };
 
+/** Maps the folders of shipped files from src/ to dist/. The manual names the place of the agent. */
+export const ASSETS = { "ui/assets": "ui/assets", "runtime/assets": "daemon/runtime/assets" };
+
 const MARK = /SOURCE_URL_OF\("([^"]+)"\)/g;
 
 /**
@@ -71,7 +74,9 @@ const sourceUrls = {
     handler(code, id) {
       if (!id.startsWith(source)) return null;
       const compiled = id.slice(source.length).replace(/\.ts$/, ".js");
-      return code.replaceAll("import.meta.url", `SOURCE_URL_OF("${compiled}")`);
+      return code
+        .replace('"../runtime/assets/"', `"../${ASSETS["runtime/assets"]}/"`)
+        .replaceAll("import.meta.url", `SOURCE_URL_OF("${compiled}")`);
     },
   },
   renderChunk(code, chunk) {

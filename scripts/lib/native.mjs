@@ -51,7 +51,7 @@ function describeBinary(folder, architecture) {
   const { suffix, flags } = TARGETS[architecture];
   const isLibrary = LIBRARIES.includes(folder);
   const file = `${basename(folder)}-${suffix}${isLibrary ? ".so" : ""}`;
-  const path = join(root, "src/daemon/runtime/assets", file);
+  const path = join(root, "src/runtime/assets", file);
   return {
     folder,
     architecture,

@@ -38,7 +38,7 @@ import { PackStore } from "./chunks/pack-store.ts";
 import { streamRange } from "./chunks/packed-image.ts";
 import { DIGEST, digestHex, parseDigestHex } from "./digest.ts";
 import { CorruptionTracker, isLost } from "./corruption.ts";
-import { dropFolder, makeFolders, replaceFile, syncFile, syncFolder } from "./durable.ts";
+import { dropFolder, makeFolders, replaceFile, syncFile, syncFolder } from "../system/durable.ts";
 import {
   CHUNKS,
   PACKAGES,

@@ -19,7 +19,7 @@ import {
   type Log,
   type StoredFile,
 } from "../domain/index.ts";
-import { makeFolders } from "./durable.ts";
+import { makeFolders } from "../system/durable.ts";
 
 const FILE_NAME = /^([0-9a-f]{64})(?:\.(\d+))?$/;
 /** Files that are examined together. More would delay others in the thread pool. */

@@ -11,7 +11,7 @@ import {
   type Log,
   type ReadManifest,
 } from "../domain/index.ts";
-import { replaceFile } from "./durable.ts";
+import { replaceFile } from "../system/durable.ts";
 import { CHUNKS, ROOTFS, type HeldBytes } from "./inventory.ts";
 
 export class CorruptionTracker {

@@ -6,7 +6,7 @@ import { open, readdir, realpath, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Level } from "level";
 import { AppError, isAppError, noneIfMissing, type Log } from "../domain/index.ts";
-import { makeFolders, syncFolder } from "./durable.ts";
+import { makeFolders, syncFolder } from "../system/durable.ts";
 import { listLogs } from "./integrity/log-file.ts";
 import { repairFiles } from "./integrity/repair.ts";
 import { findLockingProcess } from "./lock.ts";

@@ -20,7 +20,7 @@ import {
 } from "../domain/index.ts";
 import type { ArtifactSidecar, Log } from "../domain/index.ts";
 import { defineCodec } from "./codec.ts";
-import { makeFolders, syncFolder } from "./durable.ts";
+import { makeFolders, syncFolder } from "../system/durable.ts";
 
 export const ROOTFS = "rootfs.ext4";
 export const CHUNKS = "chunks.bin";

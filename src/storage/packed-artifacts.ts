@@ -40,7 +40,7 @@ import {
 } from "./chunks/packed-image.ts";
 import { PackedPartial } from "./chunks/packed-partial.ts";
 import { DIGEST } from "./digest.ts";
-import { syncFile, syncFolder } from "./durable.ts";
+import { syncFile, syncFolder } from "../system/durable.ts";
 import { CHUNKS, ROOTFS } from "./inventory.ts";
 
 /** What the packed artifacts need of the store that has their folders. */

@@ -35,7 +35,7 @@ import { writeManifestFile } from "./chunks/manifest-file.ts";
 import type { PackStore } from "./chunks/pack-store.ts";
 import { PackedPartial } from "./chunks/packed-partial.ts";
 import { digestHex } from "./digest.ts";
-import { makeFolders, replaceFile, syncFolder, writeFileSynced } from "./durable.ts";
+import { makeFolders, replaceFile, syncFolder, writeFileSynced } from "../system/durable.ts";
 import { CHUNKS, ROOTFS } from "./inventory.ts";
 import { findCorruptChunks } from "./scrub.ts";
 

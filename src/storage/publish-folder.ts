@@ -1,7 +1,7 @@
 /** Publishes the folder of a new digest atomically. */
 import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { syncFolder, writeFileSynced } from "./durable.ts";
+import { syncFolder, writeFileSynced } from "../system/durable.ts";
 import { ROOTFS } from "./inventory.ts";
 
 interface NewFolder {

@@ -1,5 +1,5 @@
 /** The system calls that Node.js lacks, from the addon `native/host/file-calls`. */
-import { loadAddon } from "./addons.ts";
+import { loadAddon } from "./programs.ts";
 
 export type CallName =
   | "fallocate"

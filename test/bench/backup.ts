@@ -2,7 +2,7 @@
 import { readFile, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import { toArtifactId, newTemplateId } from "../../src/domain/index.ts";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import { splitPieces, rewriteBackup } from "../support/backup.ts";

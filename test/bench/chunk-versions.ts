@@ -8,9 +8,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
-import { hostPlatform } from "../../src/daemon/images/source/platform.ts";
-import { createImageSource } from "../../src/daemon/images/source/source.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
+import { hostPlatform } from "../../src/images/source/platform.ts";
+import { createImageSource } from "../../src/images/source/source.ts";
 import { listDataChunks } from "../../src/domain/index.ts";
 import { MIB, openChunkNode } from "../support/chunks.ts";
 import { realClock as clock } from "../support/real-clock.ts";
@@ -22,7 +22,7 @@ const [versions = 0, mebibytes = 0] = process.argv.slice(2).map(Number);
 /** Each version replaces one of them with a longer one, which moves the files behind it. */
 const FILES = 25;
 const fileBytes = Math.floor((mebibytes * MIB) / FILES);
-const threadEntry = new URL("../../dist/daemon/images/rootfs-thread.js", import.meta.url);
+const threadEntry = new URL("../../dist/images/rootfs-thread.js", import.meta.url);
 
 const root = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
 const net = new SwarmNet(root);

@@ -3,14 +3,14 @@
  * scripts/bench/image-speed.mjs; prints one line of JSON with milliseconds.
  */
 import { dirname } from "node:path";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
-import { hostPlatform } from "../../src/daemon/images/source/platform.ts";
-import { createImageSource } from "../../src/daemon/images/source/source.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
+import { hostPlatform } from "../../src/images/source/platform.ts";
+import { createImageSource } from "../../src/images/source/source.ts";
 import { realClock as clock } from "../support/real-clock.ts";
 import { recordingLog, steadyRandom } from "../support/source-ports.ts";
 
 const [reference = "", output = ""] = process.argv.slice(2);
-const threadEntry = new URL("../../dist/daemon/images/rootfs-thread.js", import.meta.url);
+const threadEntry = new URL("../../dist/images/rootfs-thread.js", import.meta.url);
 
 const began = performance.now();
 const before = process.cpuUsage();

@@ -8,7 +8,7 @@ import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { realClock } from "../../src/system/clock.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import { CLUSTER, CONFIG_ID, type Log } from "../../src/domain/index.ts";
 import { connectPeers } from "../../src/gossip/connect.ts";
 import { createMembers } from "../../src/gossip/members/members.ts";

@@ -12,7 +12,7 @@ import { generateKeyPair } from "@libp2p/crypto/keys";
 import { peerIdFromPrivateKey } from "@libp2p/peer-id";
 import { Level } from "level";
 import { realClock } from "../../src/system/clock.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import {
   CONFIG_ID,
   LIMITS,

@@ -5,7 +5,7 @@
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { basename, join } from "node:path";
-import { findVms } from "../../src/daemon/runtime/qemu/process/vm-process.ts";
+import { findVms } from "../../src/runtime/qemu/process/vm-process.ts";
 import type { DriverSandbox, RuntimeDriver } from "../../src/domain/index.ts";
 import {
   fetchGuest,

@@ -3,7 +3,7 @@ import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { grow, openSite, type Site } from "../support/recovery.ts";
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { verifyImage } from "../../src/daemon/images/ext4/verify.ts";
+import { verifyImage } from "../../src/images/ext4/verify.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { leftovers } from "../support/leftovers.ts";

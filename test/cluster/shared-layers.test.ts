@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
 import {
   chunkCount,
   chunkName,

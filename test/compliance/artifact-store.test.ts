@@ -12,7 +12,7 @@ import {
 } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../src/domain/index.ts";
 import { openArtifactStore } from "../../src/storage/index.ts";
 import {

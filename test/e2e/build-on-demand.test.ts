@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import { wholeFilePath } from "../../src/domain/index.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { evaluateSdk } from "../support/e2b-sdk.ts";

@@ -3,7 +3,7 @@ import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { findVms } from "../../src/daemon/runtime/qemu/process/vm-process.ts";
+import { findVms } from "../../src/runtime/qemu/process/vm-process.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 

@@ -1,8 +1,8 @@
 /** What nearly full disks and exceeded quotas still allow, and what deleting files gives back. */
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
-import { measureFiles, readDisk } from "../../src/daemon/runtime/disk/disk-folder.ts";
-import { volumeDisk } from "../../src/daemon/runtime/disk/volume-images.ts";
+import { measureFiles, readDisk } from "../../src/runtime/disk/disk-folder.ts";
+import { volumeDisk } from "../../src/runtime/disk/volume-images.ts";
 import { operate, refusedBy } from "../support/customers.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";

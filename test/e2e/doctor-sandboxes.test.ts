@@ -3,7 +3,7 @@ import { cp, mkdir, mkdtemp, readFile, readdir, rm, writeFile } from "node:fs/pr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import type { HostReport } from "../../src/daemon/cli/host-check/report.ts";
+import type { HostReport } from "../../src/cli/host-check/report.ts";
 import type { Finding } from "../../src/domain/index.ts";
 import { buildExecutable } from "../support/build.ts";
 import { startCli } from "../support/cli-process.ts";

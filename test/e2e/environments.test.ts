@@ -2,7 +2,7 @@
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { MARK } from "../../src/daemon/runtime/agent/frames.ts";
+import { MARK } from "../../src/runtime/agent/frames.ts";
 import { BOX } from "../support/docker.ts";
 import {
   RUN,

@@ -10,7 +10,7 @@ import { TestDaemon, processesBelow, waitFor, type Row } from "../support/daemon
 import { referenceDriver } from "../support/exec-driver.ts";
 import { Customer } from "../support/projects.ts";
 import { FROZEN_NOTE } from "../../src/domain/index.ts";
-import { readThreadStates } from "../../src/daemon/runtime/vm/process-state.ts";
+import { readThreadStates } from "../../src/runtime/vm/process-state.ts";
 
 let dir: string;
 let daemon: TestDaemon;

@@ -1,6 +1,6 @@
 /** Requests that must first boot a base snapshot, on a disk that has too little space for that. */
 import { afterEach, expect, test } from "vitest";
-import { DEFAULT_DRIVES } from "../../src/daemon/runtime/vm/guests/drive-count.ts";
+import { DEFAULT_DRIVES } from "../../src/runtime/vm/guests/drive-count.ts";
 import { operate } from "../support/customers.ts";
 import type { Row } from "../support/daemon.ts";
 import {

@@ -9,12 +9,8 @@ import {
   kernelPackages,
   openPackages,
   unpackPackages,
-} from "../../src/daemon/runtime/guest/distribution.ts";
-import {
-  findKernel,
-  readKernel,
-  type KernelFiles,
-} from "../../src/daemon/runtime/guest/guest-kernel.ts";
+} from "../../src/runtime/guest/distribution.ts";
+import { findKernel, readKernel, type KernelFiles } from "../../src/runtime/guest/guest-kernel.ts";
 import { buildExecutable } from "../support/build.ts";
 import { startCli } from "../support/cli-process.ts";
 import { operate } from "../support/customers.ts";

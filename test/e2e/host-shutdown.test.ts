@@ -1,7 +1,7 @@
 /** Init ends the processes of a node whose daemon no service manager has told about the shutdown. */
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { Qmp } from "../../src/daemon/runtime/qemu/qmp.ts";
+import { Qmp } from "../../src/runtime/qemu/qmp.ts";
 import { realClock } from "../../src/system/clock.ts";
 import { operate } from "../support/customers.ts";
 import { processesBelow, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";

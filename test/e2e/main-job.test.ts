@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { describe, expect, it, onTestFinished } from "vitest";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { frames, processesBelow, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { leftovers } from "../support/leftovers.ts";

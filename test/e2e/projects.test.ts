@@ -4,7 +4,7 @@
 import { createHash } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { realClock } from "../../src/system/clock.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import { createUi } from "../../src/ui/index.ts";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor, runCli, type Row, type TestDaemon } from "../support/daemon.ts";

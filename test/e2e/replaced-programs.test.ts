@@ -4,7 +4,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { listProcesses, untilPoolIsIdle } from "../../src/daemon/cli/host-check/processes.ts";
+import { listProcesses, untilPoolIsIdle } from "../../src/cli/host-check/processes.ts";
 import { copyBuild } from "../support/build.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";

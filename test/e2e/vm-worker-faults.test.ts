@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { mkdir, readFile, readdir, rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { readVmRecord } from "../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { readVmRecord } from "../../src/runtime/vm/folders/vm-folder.ts";
 import { waitFor } from "../support/daemon.ts";
 import { listLiveNames } from "../support/live-files.ts";
 import { getStatus } from "./setup/sleep-node.ts";

@@ -1,5 +1,5 @@
 /** Inputs on which a parser once failed, shortened to their cause. */
-import { MARK, RESPONSE, encode } from "../../src/daemon/runtime/agent/frames.ts";
+import { MARK, RESPONSE, encode } from "../../src/runtime/agent/frames.ts";
 import type { Sample } from "./target.ts";
 import { WELCOME, frame } from "./targets/guests.ts";
 import { DESCRIPTION, L1, L2, overlayWith } from "./targets/snapshots.ts";

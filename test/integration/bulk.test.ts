@@ -14,10 +14,10 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Worker } from "node:worker_threads";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { createBulk } from "../../src/daemon/host/bulk/bulk.ts";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
-import { sumFile } from "../../src/daemon/host/bulk/file-sum.ts";
-import { createRootfsDriver } from "../../src/daemon/runtime/rootfs/driver.ts";
+import { createBulk } from "../../src/system/bulk/bulk.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
+import { sumFile } from "../../src/system/bulk/file-sum.ts";
+import { createRootfsDriver } from "../../src/runtime/rootfs/driver.ts";
 import { CHUNK_SIZE_BYTES, encodeChunkManifest, type Clock } from "../../src/domain/index.ts";
 import { openArtifactStore } from "../../src/storage/index.ts";
 import { compileSource } from "../support/compile.ts";
@@ -25,7 +25,7 @@ import { hashedHere } from "../support/hashed.ts";
 import { realClock } from "../support/real-clock.ts";
 import { recordedLog, createSidecar, waitFor } from "../support/storage.ts";
 
-const compiled = await compileSource("daemon/host/bulk/bulk-thread.ts");
+const compiled = await compileSource("system/bulk/bulk-thread.ts");
 const dir = mkdtempSync(join(tmpdir(), "tc-bulk-"));
 const path = join(dir, "file");
 /** Data, a hole, data, and an end within a chunk. */

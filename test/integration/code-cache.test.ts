@@ -4,7 +4,7 @@ import { cp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { createLoader } from "../../src/daemon/host/code-cache/loader.ts";
+import { createLoader } from "../../src/cli/code-cache/loader.ts";
 import { buildExecutable } from "../support/build.ts";
 import { scaled } from "../support/time-scale.ts";
 

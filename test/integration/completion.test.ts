@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { Command } from "commander";
 import { describe, expect, test } from "vitest";
-import { complete } from "../../src/daemon/cli/kit/complete.ts";
+import { complete } from "../../src/cli/kit/complete.ts";
 import type { CliIo } from "../../src/client/api/io.ts";
 import { realClock } from "../support/real-clock.ts";
 import { useShells } from "./completion-shells.ts";

@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { downloadRootfs } from "../../src/daemon/cli/import-cubesandbox/download.ts";
-import { readExt4, ensureFreeSpace } from "../../src/daemon/cli/import-cubesandbox/rootfs.ts";
-import { openCubeService } from "../../src/daemon/cli/import-cubesandbox/service.ts";
+import { downloadRootfs } from "../../src/cli/import-cubesandbox/download.ts";
+import { readExt4, ensureFreeSpace } from "../../src/cli/import-cubesandbox/rootfs.ts";
+import { openCubeService } from "../../src/cli/import-cubesandbox/service.ts";
 import { realClock } from "../../src/system/clock.ts";
 import { collectGarbage } from "../support/collect-garbage.ts";
 import {

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { mayPass } from "../../src/daemon/control/replicas/replica-maker.ts";
 import { problem } from "../../src/daemon/http/kit/response.ts";
-import { Executable } from "../../src/daemon/runtime/exec/call.ts";
+import { Executable } from "../../src/runtime/exec/call.ts";
 import { AppError, explainFailure } from "../../src/domain/index.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
 import { quietLog } from "../support/p2p.ts";

@@ -2,11 +2,11 @@
 import { createSecureContext } from "node:tls";
 import { multiaddr } from "@multiformats/multiaddr";
 import { createClient } from "../../src/client/api/client.ts";
-import { openCubeService } from "../../src/daemon/cli/import-cubesandbox/service.ts";
-import { realRandom as random } from "../../src/daemon/host/effects/random.ts";
-import { readProxies } from "../../src/daemon/host/outgoing/proxies.ts";
+import { openCubeService } from "../../src/cli/import-cubesandbox/service.ts";
+import { realRandom as random } from "../../src/system/random.ts";
+import { readProxies } from "../../src/system/outgoing/proxies.ts";
 import { openOtlpTracer } from "../../src/daemon/host/tracing/otlp.ts";
-import { createImageSource, type SourceOptions } from "../../src/daemon/images/source/source.ts";
+import { createImageSource, type SourceOptions } from "../../src/images/source/source.ts";
 import { Dialer } from "../../src/daemon/proxy/dialer.ts";
 import { NameCache } from "../../src/daemon/proxy/name-cache.ts";
 import { createBucketClient } from "../../src/daemon/start/bucket-client.ts";

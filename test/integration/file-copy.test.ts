@@ -3,7 +3,7 @@ import { mkdtemp, open, readFile, rm, stat, truncate, writeFile } from "node:fs/
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, expect, test, vi } from "vitest";
-import { copySparse } from "../../src/daemon/host/effects/file-copy.ts";
+import { copySparse } from "../../src/system/files/file-copy.ts";
 
 const MIB = 2 ** 20;
 let from: string;

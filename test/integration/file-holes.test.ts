@@ -2,7 +2,7 @@ import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeZeros } from "../../src/daemon/host/effects/file-holes.ts";
+import { freeZeros } from "../../src/system/files/file-holes.ts";
 
 const MIB = 1024 ** 2;
 

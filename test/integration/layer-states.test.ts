@@ -1,6 +1,6 @@
 /** A conversion that continues from saved states gives what a fresh conversion into a file gives. */
 import { expect, it } from "vitest";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
 import {
   chunkHash,
   chunkName,

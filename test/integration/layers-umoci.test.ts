@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
 import { createImage } from "../support/resolved-image.ts";
 import { realClock } from "../support/real-clock.ts";
 import type { ResolvedImage } from "../../src/domain/index.ts";

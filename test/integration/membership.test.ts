@@ -7,7 +7,7 @@ import {
   writeClusterFile,
   type ClusterFile,
 } from "../../src/daemon/control/cluster/cluster-file.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import { loadConfig } from "../../src/daemon/host/config.ts";
 import { openMembership, type Membership } from "../../src/daemon/control/cluster/membership.ts";
 import type { ClusterConfig, Entry } from "../../src/domain/index.ts";

@@ -2,9 +2,9 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, afterEach, beforeEach, expect, test } from "vitest";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import { ThreadForwarder } from "../../src/daemon/packets/thread-forwarder.ts";
-import { SwitchLink } from "../../src/daemon/runtime/agent/switch-link.ts";
+import { SwitchLink } from "../../src/runtime/agent/switch-link.ts";
 import { type GuestMessages, type SwitchPort, toSwitchMessage } from "../../src/domain/index.ts";
 import { realClock } from "../../src/system/clock.ts";
 import { compileSource } from "../support/compile.ts";

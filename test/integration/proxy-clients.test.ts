@@ -1,7 +1,7 @@
 /** The daemon's own clients with the key `proxy`: pulls, webhooks, the bucket and traces. */
 import { expect, onTestFinished, test } from "vitest";
 import { loadConfig } from "../../src/daemon/host/config.ts";
-import { HttpClient } from "../../src/daemon/images/source/http.ts";
+import { HttpClient } from "../../src/images/source/http.ts";
 import { sourceOptions } from "../../src/daemon/start/secrets.ts";
 import { openTracer } from "../../src/daemon/start/tracing.ts";
 import { createWebhookClient } from "../../src/daemon/start/webhook-client.ts";

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { connect, createServer, type Socket } from "node:net";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
-import { serverTrustPaths } from "../../src/daemon/images/source/search-paths.ts";
+import { serverTrustPaths } from "../../src/images/source/search-paths.ts";
 import {
   ConnectionBudget,
   createBudget,

@@ -14,8 +14,8 @@ import { pathToFileURL } from "node:url";
 import { gzipSync } from "node:zlib";
 import { afterAll, afterEach, describe, expect, it } from "vitest";
 import type { InjectInputs, RootfsBuilder, RootfsBuildProgress } from "../../src/domain/index.ts";
-import { assertDiskSpace, neededBytes } from "../../src/daemon/images/disk-space.ts";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { assertDiskSpace, neededBytes } from "../../src/images/disk-space.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
 import { compileSource } from "../support/compile.ts";
 import { createImage } from "../support/resolved-image.ts";
 import { makeCertificate } from "../support/certificates.ts";
@@ -28,7 +28,7 @@ const dir = mkdtempSync(join(tmpdir(), "tc-rootfs-"));
 const output = join(dir, "out.ext4");
 const here = createRootfsBuilder({ clock: realClock, threadEntry: null });
 
-const compiled = await compileSource("daemon/images/rootfs-thread.ts");
+const compiled = await compileSource("images/rootfs-thread.ts");
 const threaded = createRootfsBuilder({ clock: realClock, threadEntry: compiled.entry });
 
 afterAll(async () => {

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, it } from "vitest";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
 import { compileSource } from "../support/compile.ts";
 import { createImage } from "../support/resolved-image.ts";
 import { realClock } from "../support/real-clock.ts";
@@ -10,7 +10,7 @@ import { tarHeader } from "../support/tar-builder.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-rootfs-"));
 const output = join(dir, "out.ext4");
-const compiled = await compileSource("daemon/images/rootfs-thread.ts");
+const compiled = await compileSource("images/rootfs-thread.ts");
 const threaded = createRootfsBuilder({ clock: realClock, threadEntry: compiled.entry });
 
 afterAll(async () => {

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { afterAll, describe, expect, it } from "vitest";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
 import { compileSource } from "../support/compile.ts";
 import { sha256 } from "../support/layers.ts";
 import { realClock } from "../support/real-clock.ts";
@@ -15,7 +15,7 @@ import { TarBuilder } from "../support/tar-builder.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-threads-"));
 const output = join(dir, "out.ext4");
-const compiled = await compileSource("daemon/images/rootfs-thread.ts");
+const compiled = await compileSource("images/rootfs-thread.ts");
 
 afterAll(async () => {
   rmSync(dir, { recursive: true, force: true });

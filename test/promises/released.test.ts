@@ -2,10 +2,10 @@
 import type { Command } from "commander";
 import { describe, expect, it } from "vitest";
 import type { CliIo } from "../../src/client/api/io.ts";
-import { registerLocal } from "../../src/daemon/cli/host/local.ts";
-import { runCli } from "../../src/daemon/cli/run.ts";
+import { registerLocal } from "../../src/cli/host/local.ts";
+import { runCli } from "../../src/cli/run.ts";
 import { environmentName, loadConfig } from "../../src/daemon/host/config.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import { openApiDocument } from "../../src/daemon/http/v1/openapi.ts";
 import { realClock } from "../support/real-clock.ts";
 import { LATEST_RELEASE, readReleased } from "../support/released.ts";

@@ -1,6 +1,6 @@
 /** Counts the messages of 100 nodes for 20 sandboxes a second. figures.md has the printed counts. */
 import { beforeAll, expect, it } from "vitest";
-import { RESYNC_MS } from "../../src/daemon/work/work-queue.ts";
+import { RESYNC_MS } from "../../src/system/work/work-queue.ts";
 import { scaled } from "../support/time-scale.ts";
 import { CountedCluster } from "./counted-cluster.ts";
 

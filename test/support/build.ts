@@ -5,7 +5,7 @@ import { createHash } from "node:crypto";
 import { cp, mkdir, mkdtemp, readdir, rename, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { bundle, ENTRIES } from "../../scripts/lib/bundle.mjs";
+import { ASSETS, bundle, ENTRIES } from "../../scripts/lib/bundle.mjs";
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 /** Lies below node_modules so that the build finds the project's packages. */
@@ -57,8 +57,8 @@ async function build(): Promise<string> {
   await removeOld();
   const made = await mkdtemp(join(cache, "new-"));
   await bundle(ENTRIES, join(made, "dist"));
-  for (const assets of ["ui/assets", "daemon/runtime/assets"]) {
-    await cp(join(root, "src", assets), join(made, "dist", assets), { recursive: true });
+  for (const [from, to] of Object.entries(ASSETS)) {
+    await cp(join(root, "src", from), join(made, "dist", to), { recursive: true });
   }
   await cp(join(root, "package.json"), join(made, "package.json"));
   try {

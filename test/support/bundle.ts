@@ -14,7 +14,7 @@ import {
 } from "../../src/domain/index.ts";
 import { storedBytes } from "../../src/daemon/control/bundles/format.ts";
 import { writeBundle } from "../../src/daemon/control/bundles/write.ts";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 
 export const fakeSignature = (text: Uint8Array): Buffer =>
   createHash("sha512").update(text).digest();

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Command } from "commander";
-import { runCli } from "../../src/daemon/cli/run.ts";
+import { runCli } from "../../src/cli/run.ts";
 import type { CliIo } from "../../src/client/api/io.ts";
 import { listen } from "../../src/daemon/http/server/server.ts";
 import { httpFixture, realClock, type HttpFixture } from "./http-app.ts";

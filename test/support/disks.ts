@@ -3,25 +3,21 @@ import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { hashChunks, readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
-import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
+import { hashChunks, readManifest } from "../../src/system/bulk/file-manifest.ts";
+import { skipHoles } from "../../src/system/bulk/skip-holes.ts";
 import { createCheckpointFiles } from "../../src/daemon/host/effects/checkpoint-files.ts";
 import { realClock } from "../../src/system/clock.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
-import { volumeFileSystem } from "../../src/daemon/images/volume-image.ts";
-import {
-  readDisk,
-  type DiskEntry,
-  type DiskLocation,
-} from "../../src/daemon/runtime/disk/disk-folder.ts";
-import type { DiskFile } from "../../src/daemon/runtime/disk/file-reader.ts";
-import { readLayerManifest, type DiskIo } from "../../src/daemon/runtime/disk/layer-file.ts";
-import { LayeredDisks } from "../../src/daemon/runtime/disk/layered-disks.ts";
-import { NodeLocks } from "../../src/daemon/runtime/disk/shared-locks.ts";
-import { createVolumeImages } from "../../src/daemon/runtime/disk/volume-images.ts";
-import { toReadOnlyNode } from "../../src/daemon/runtime/qemu/drives/block-nodes.ts";
-import { listExtents } from "../../src/daemon/host/effects/file-extents.ts";
-import { snapshotDisk } from "../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { realRandom } from "../../src/system/random.ts";
+import { volumeFileSystem } from "../../src/images/volume-image.ts";
+import { readDisk, type DiskEntry, type DiskLocation } from "../../src/runtime/disk/disk-folder.ts";
+import type { DiskFile } from "../../src/runtime/disk/file-reader.ts";
+import { readLayerManifest, type DiskIo } from "../../src/runtime/disk/layer-file.ts";
+import { LayeredDisks } from "../../src/runtime/disk/layered-disks.ts";
+import { NodeLocks } from "../../src/runtime/disk/shared-locks.ts";
+import { createVolumeImages } from "../../src/runtime/disk/volume-images.ts";
+import { toReadOnlyNode } from "../../src/runtime/qemu/drives/block-nodes.ts";
+import { listExtents } from "../../src/system/files/file-extents.ts";
+import { snapshotDisk } from "../../src/runtime/vm/folders/vm-folder.ts";
 import { FileContentStore } from "../../src/storage/index.ts";
 import { recordedLog } from "./storage.ts";
 

@@ -5,20 +5,20 @@ import { join } from "node:path";
 import { findBusybox } from "../../scripts/lib/demo-image.mjs";
 import { guestDir } from "../../scripts/lib/tools.mjs";
 import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
-import { skipHoles } from "../../src/daemon/host/bulk/skip-holes.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
+import { skipHoles } from "../../src/system/bulk/skip-holes.ts";
 import { realClock } from "../../src/system/clock.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
-import { volumeFileSystem } from "../../src/daemon/images/volume-image.ts";
-import { installGuestAssets } from "../../src/daemon/runtime/guest/guest-assets.ts";
-import { listExtents } from "../../src/daemon/host/effects/file-extents.ts";
-import { createDriver, type DriverOptions } from "../../src/daemon/runtime/drivers.ts";
+import { realRandom } from "../../src/system/random.ts";
+import { volumeFileSystem } from "../../src/images/volume-image.ts";
+import { installGuestAssets } from "../../src/runtime/guest/guest-assets.ts";
+import { listExtents } from "../../src/system/files/file-extents.ts";
+import { createDriver, type DriverOptions } from "../../src/runtime/drivers.ts";
 import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
 import { readRunAccelerator } from "./accelerator.ts";
 import { createDisks } from "./disks.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
 import { scaled } from "./time-scale.ts";
-import { WorkQueues } from "../../src/daemon/work/work-queues.ts";
+import { WorkQueues } from "../../src/system/work/work-queues.ts";
 
 export { guestDir };
 

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { HostCpu } from "../../src/daemon/runtime/qemu/host/host-cpu.ts";
+import type { HostCpu } from "../../src/runtime/qemu/host/host-cpu.ts";
 import type { TestDaemon } from "./daemon.ts";
 
 export const QEMU = "/usr/bin/qemu-system-x86_64";

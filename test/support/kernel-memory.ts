@@ -1,5 +1,5 @@
 /** The memory of a tiny guest, with only the kernel's data by which free pages are found. */
-import { findFreePages } from "../../src/daemon/runtime/memory/free-pages.ts";
+import { findFreePages } from "../../src/runtime/memory/free-pages.ts";
 
 const PAGE = 4_096;
 const PAGES = 1_024;

@@ -1,12 +1,12 @@
 import { createHash } from "node:crypto";
 import type { LayerLimits } from "../../src/formats/tar/limits.ts";
-import { layerContent, type LayerFacts } from "../../src/daemon/images/layers/layer-content.ts";
+import { layerContent, type LayerFacts } from "../../src/images/layers/layer-content.ts";
 import { ownMemory } from "../../src/formats/compression/pieces.ts";
-import { applyLayer } from "../../src/daemon/images/layers/layer-stream.ts";
+import { applyLayer } from "../../src/images/layers/layer-stream.ts";
 import { LAYER_LIMITS } from "../../src/formats/tar/limits.ts";
 import { isAppError } from "../../src/domain/index.ts";
 import { MemoryTree } from "./memory-tree.ts";
-import { Overlay } from "../../src/daemon/images/layers/overlay.ts";
+import { Overlay } from "../../src/images/layers/overlay.ts";
 
 export interface TestLayer extends Partial<LayerFacts> {
   blob: Buffer;

@@ -8,7 +8,7 @@ import { Entries } from "../../src/daemon/control/bucket/entries.ts";
 import type { BucketEntry } from "../../src/daemon/control/bucket/layout.ts";
 import type { ObjectStore } from "../../src/daemon/control/bucket/object-store.ts";
 import type { LocalFile } from "../../src/daemon/control/bucket/upload-file.ts";
-import { hashChunks } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { hashChunks } from "../../src/system/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../src/domain/index.ts";
 import { zlibCompressor } from "../../src/gossip/index.ts";
 import { realClock } from "./real-clock.ts";

@@ -4,7 +4,7 @@ import type {
   NodeMetadata,
   RootfsTree,
   TreeNode,
-} from "../../src/daemon/images/rootfs-tree.ts";
+} from "../../src/images/rootfs-tree.ts";
 
 class MemoryNode implements TreeNode {
   readonly kind: NodeKind;

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { afterAll } from "vitest";
-import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
+import { createRootfsBuilder } from "../../src/images/rootfs-builder.ts";
 import {
   chunkHash,
   listDataChunks,

@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import {
   CHUNK_SIZE_BYTES,
   chunkHash,

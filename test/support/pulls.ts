@@ -3,7 +3,7 @@ import { chmod, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { RegistryCredentials } from "../../src/domain/index.ts";
-import { createImageSource, type SourceOptions } from "../../src/daemon/images/source/source.ts";
+import { createImageSource, type SourceOptions } from "../../src/images/source/source.ts";
 import { fakeClock, recordingLog, steadyRandom } from "./source-ports.ts";
 
 export class Pulls {

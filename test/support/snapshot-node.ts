@@ -13,12 +13,12 @@ import { createEventHub } from "../../src/daemon/control/records/events.ts";
 import { createJobLog } from "../../src/daemon/control/jobs/job-log.ts";
 import { createFacts, createRecords } from "../../src/daemon/control/records/records.ts";
 import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/state/ended.ts";
 import { MemoryAdmission } from "../../src/daemon/control/sandboxes/admission/memory-admission.ts";
 import { CleanupPlans } from "../../src/daemon/control/volumes/cleanup-plans.ts";
 import { VolumeCopies } from "../../src/daemon/control/volumes/copy-hooks.ts";
-import { WorkQueues } from "../../src/daemon/work/work-queues.ts";
+import { WorkQueues } from "../../src/system/work/work-queues.ts";
 import { Sandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
 import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
 import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";
@@ -45,7 +45,7 @@ import {
   type RuntimeDriver,
   type ForeignSandboxes,
 } from "../../src/domain/index.ts";
-import { listRootfsPackages } from "../../src/daemon/images/rootfs-packages.ts";
+import { listRootfsPackages } from "../../src/images/rootfs-packages.ts";
 import { runPackTask } from "../../src/formats/packs/pack-tasks.ts";
 import { openArtifactStore, openCatalog, type OpenedCatalog } from "../../src/storage/index.ts";
 import { noTemplateQuota } from "./records.ts";

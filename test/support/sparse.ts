@@ -6,7 +6,7 @@ import { execFile } from "node:child_process";
 import { createHash } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { promisify } from "node:util";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import {
   CHUNK_HASH_BYTES,
   CHUNK_SIZE_BYTES,

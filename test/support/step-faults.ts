@@ -6,7 +6,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import fs from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import { MessagePort } from "node:worker_threads";
-import { Qmp } from "../../src/daemon/runtime/qemu/qmp.ts";
+import { Qmp } from "../../src/runtime/qemu/qmp.ts";
 
 export type Fault = "kill" | "full disk";
 type Methods = Record<string, (...input: unknown[]) => Promise<unknown>>;

@@ -1,7 +1,7 @@
 /** Swarm nodes on an in-memory network, with real stores and real bytes on the disk. */
 import { randomBytes, randomUUID } from "node:crypto";
 import { join } from "node:path";
-import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import {
   AppError,
   withTimeLimit,

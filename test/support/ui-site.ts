@@ -8,7 +8,7 @@ import { openForm } from "../../src/daemon/http/page/upload-form.ts";
 import { sendBundle } from "../../src/daemon/http/kit/bundle-files.ts";
 import { createPageSessions } from "../../src/daemon/http/page/page-sessions.ts";
 import { realClock } from "../../src/system/clock.ts";
-import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../src/system/random.ts";
 import type {
   JobInfo,
   Log,

@@ -1,7 +1,7 @@
 /** Asks the QEMU of a running sandbox for its devices. */
 import { join } from "node:path";
-import { VM_FILES } from "../../src/daemon/runtime/qemu/command.ts";
-import { Qmp } from "../../src/daemon/runtime/qemu/qmp.ts";
+import { VM_FILES } from "../../src/runtime/qemu/command.ts";
+import { Qmp } from "../../src/runtime/qemu/qmp.ts";
 import { realClock } from "../../src/system/clock.ts";
 
 /** The VM's daemon must have started it: after an adoption, the daemon holds this socket. */

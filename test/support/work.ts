@@ -1,7 +1,7 @@
 /** Work queues for tests of single workers. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { WorkDeps, WorkKind } from "../../src/daemon/work/work-queue.ts";
-import { WorkQueues } from "../../src/daemon/work/work-queues.ts";
+import type { WorkDeps, WorkKind } from "../../src/system/work/work-queue.ts";
+import { WorkQueues } from "../../src/system/work/work-queues.ts";
 import { manualClock, recordedLog, waitFor } from "./storage.ts";
 
 export const createQueues = (clock: WorkDeps["clock"] = manualClock()): WorkQueues =>

@@ -1,6 +1,6 @@
 /*
  * Copies files into and out of a guest. The daemon brings this program along, so it also serves the
- * guests of earlier releases. src/daemon/runtime/agent/file-transfers.ts is the other side.
+ * guests of earlier releases. src/runtime/agent/file-transfers.ts is the other side.
  *
  *   write PATH MODE UID GID          replaces one file with the content on its input
  *   unpack FOLDER KEEPS UID GID      creates the entries on its input

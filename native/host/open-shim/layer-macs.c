@@ -1,6 +1,6 @@
 /*
  * Recognises the chunks that the daemon has hashed by their GMAC, which is much faster to compute
- * than SHA-256: see src/daemon/runtime/disk/mac-file.ts. Each read opens the file of MACs again, so
+ * than SHA-256: see src/runtime/disk/mac-file.ts. Each read opens the file of MACs again, so
  * a guest keeps no memory for MACs, and gets those that are written while it runs.
  */
 #define _GNU_SOURCE

@@ -1,7 +1,7 @@
 /*
  * Verifies everything that QEMU reads from a sealed disk layer, so that a guest gets an error and
  * never wrong bytes. A layer has its chunks, then the SHA-256 of each chunk, then a footer: see
- * src/daemon/runtime/disk/layer-file.ts.
+ * src/runtime/disk/layer-file.ts.
  */
 #define _GNU_SOURCE
 #include "layer-macs.h"

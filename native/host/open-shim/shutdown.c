@@ -3,7 +3,7 @@
  * Init sends SIGTERM to all processes at once, and no daemon may be running, so a thread in QEMU does
  * this, with QEMU's own rights: it takes the agent's port through a monitor of its own.
  *
- * The signals stay blocked until then. A daemon sees that one is pending (host/end-signals.ts), and
+ * The signals stay blocked until then. A daemon sees that one is pending (system/processes/end-signals.ts), and
  * repeats DEFER_SIGNAL while it pauses the guests, which also saves their memory.
  */
 #define _GNU_SOURCE

@@ -15,9 +15,9 @@
 #include <time.h>
 #include <unistd.h>
 
-/* As in src/daemon/runtime/qemu/command.ts. */
+/* As in src/runtime/qemu/command.ts. */
 enum { QMP_FD = 4, QMP_LISTENER = 7, AGENT_LISTENER = 8 };
-/* As in src/daemon/runtime/agent/frames.ts and guest-commands.ts. */
+/* As in src/runtime/agent/frames.ts and guest-commands.ts. */
 enum { HELLO = 1, RENEW, START, INPUT_END = 5, FORGET, OPEN = 10, DIAL, FILE_WORK, CLOCK = 14 };
 enum { ENTER_ROOT = 18, MOUNT, LIMIT };
 enum { WELCOME = 32, LISTED = 34, STARTED, EXITED = 39, DONE, TIME = 42 };

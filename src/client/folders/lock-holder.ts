@@ -4,9 +4,8 @@
  */
 import { spawn } from "node:child_process";
 import type { Socket } from "node:net";
-import { fileURLToPath } from "node:url";
-import { ARCHITECTURES, MessageReader } from "../../domain/index.ts";
-import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
+import { MessageReader } from "../../domain/index.ts";
+import { findProgram } from "../../system/programs.ts";
 
 const RESPONSE_BYTES = { min: 16, max: 256 };
 
@@ -15,9 +14,7 @@ export class LockHolder {
   readonly #waiting: ((response: Buffer | undefined) => void)[] = [];
 
   constructor(isReadOnly: boolean) {
-    const suffix = ARCHITECTURES[HOST_ARCHITECTURE]?.programSuffix ?? HOST_ARCHITECTURE;
-    const program = new URL(`../../daemon/runtime/assets/agent-${suffix}`, import.meta.url);
-    const child = spawn(fileURLToPath(program), ["--locks", isReadOnly ? "ro" : "rw"], {
+    const child = spawn(findProgram("agent"), ["--locks", isReadOnly ? "ro" : "rw"], {
       stdio: ["ignore", "ignore", "ignore", "pipe"],
       detached: true,
       cwd: "/",

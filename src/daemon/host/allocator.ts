@@ -3,7 +3,7 @@
  * takes such buffers from its arenas, of which it has up to eight for each core, and lets each
  * arena keep up to 64 MiB at its end. The short-lived threads of conversions visit all arenas.
  */
-import { loadAddon } from "../../system/addons.ts";
+import { loadAddon } from "../../system/programs.ts";
 
 /** Above the buffers of bulk transfers, which would otherwise need new pages for each use. */
 const OWN_MAPPING_BYTES = 2 * 1024 ** 2;

@@ -10,7 +10,7 @@ import {
   parseNetworks,
   type Network,
 } from "../../domain/index.ts";
-import { listV4Routes, listV6Routes, type Route } from "./routes.ts";
+import { listV4Routes, listV6Routes, type Route } from "../../system/routes.ts";
 
 /** Wider networks are parts of a default route, as VPNs install them. */
 const MIN_BITS = { v4: V4_BITS + 8, v6: 16 };

@@ -2,7 +2,7 @@ import { chmod, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError } from "../../domain/core.ts";
 import type { Log } from "../../domain/index.ts";
-import { makeFolders } from "../../storage/durable.ts";
+import { makeFolders } from "../../system/durable.ts";
 import { userDataDir } from "../../system/data-folder.ts";
 
 export const cannotCreate = (dataDir: string, path: string, cause: unknown): AppError =>

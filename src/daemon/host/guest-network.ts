@@ -16,12 +16,12 @@ import {
   DEFAULT_GUEST_SUBNET,
   withTimeLimit,
 } from "../../domain/index.ts";
-import { makeFolders, replaceFile } from "../../storage/durable.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
+import { makeFolders, replaceFile } from "../../system/durable.ts";
+import type { WorkQueues } from "../../system/work/work-queues.ts";
 import { listAttachedNetworks } from "./attached-networks.ts";
 import type { Config } from "./config.ts";
 import { cannotCreate } from "./create-data-folder.ts";
-import { toGuestProxies } from "./outgoing/proxies.ts";
+import { toGuestProxies } from "../../system/outgoing/proxies.ts";
 
 /** Marks a data folder in which `guest_network = "auto"` means `internet`. */
 const MARKER = "guest-network-internet";

@@ -2,7 +2,7 @@
 import { createPrivateKey, X509Certificate, type KeyObject } from "node:crypto";
 import { stat } from "node:fs/promises";
 import { AppError, decodeText, type Clock, type Log } from "../../domain/index.ts";
-import { readCertificates } from "./certificates.ts";
+import { readCertificates } from "../../system/certificates.ts";
 import { readBytes } from "../../system/text-file.ts";
 
 export interface Certificate {

@@ -4,7 +4,7 @@ import { copyFile, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { AppError } from "../../domain/index.ts";
-import { makeFolders, syncFolder } from "../../storage/durable.ts";
+import { makeFolders, syncFolder } from "../../system/durable.ts";
 
 const SHIPPED = fileURLToPath(new URL("../../../systemd", import.meta.url));
 

@@ -25,7 +25,7 @@ import {
   formatGuestRules,
   formatNodeRules,
   isHostLoopback,
-} from "../runtime/network/filter-rules.ts";
+} from "../../runtime/network/filter-rules.ts";
 
 /** The host's kernel takes all of these for its loopback. */
 const OWN = parseNetworks(["127.0.0.0/8", "0.0.0.0/8", "::/127"]);

@@ -16,10 +16,10 @@ import {
   isAppError,
   splitHostPort,
 } from "../../domain/index.ts";
-import { peek } from "../host/outgoing/peek.ts";
-import type { Endpoint } from "../host/outgoing/proxies.ts";
+import { peek } from "../../system/outgoing/peek.ts";
+import type { Endpoint } from "../../system/outgoing/proxies.ts";
 import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../../system/tls-failures.ts";
-import { awaitReady, startTls } from "../host/outgoing/tunnels.ts";
+import { awaitReady, startTls } from "../../system/outgoing/tunnels.ts";
 import { allowsAllNames, createAddressCheck } from "./address-rules.ts";
 import { HostCertificates } from "./certificates.ts";
 import {

@@ -13,9 +13,9 @@ import {
   bypassesProxy,
 } from "../../domain/index.ts";
 import { connectTcp } from "../../system/tcp.ts";
-import { type Endpoint, speaksHttp, toEndpoint } from "../host/outgoing/proxies.ts";
-import { connectionError } from "../host/outgoing/proxy-error.ts";
-import { CONNECT_MS, greetProxy, openTunnel } from "../host/outgoing/tunnels.ts";
+import { type Endpoint, speaksHttp, toEndpoint } from "../../system/outgoing/proxies.ts";
+import { connectionError } from "../../system/outgoing/proxy-error.ts";
+import { CONNECT_MS, greetProxy, openTunnel } from "../../system/outgoing/tunnels.ts";
 import {
   allowsQuery,
   createAddressCheck,

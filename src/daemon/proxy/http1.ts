@@ -11,9 +11,9 @@ import {
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { KeyedLock, type UpstreamProxy } from "../../domain/index.ts";
-import { readLogin } from "../host/outgoing/proxies.ts";
-import { LOGIN_STATUS, loginError } from "../host/outgoing/proxy-error.ts";
-import { formatEndpoint, toLoginHeaders } from "../host/outgoing/tunnels.ts";
+import { readLogin } from "../../system/outgoing/proxies.ts";
+import { LOGIN_STATUS, loginError } from "../../system/outgoing/proxy-error.ts";
+import { formatEndpoint, toLoginHeaders } from "../../system/outgoing/tunnels.ts";
 import { type Interception, ProxyExchange } from "./exchange.ts";
 import { type HeaderFields, withoutHopHeaders } from "./header-fields.ts";
 import { splice } from "./sockets.ts";

@@ -1,7 +1,7 @@
 /** Recognizes a connection to one of the proxies that the node or the sandbox itself uses. */
 import { networkInterfaces } from "node:os";
 import { classifyAddress, isAddressIn } from "../../domain/index.ts";
-import type { Endpoint } from "../host/outgoing/proxies.ts";
+import type { Endpoint } from "../../system/outgoing/proxies.ts";
 
 export const OWN_PROXY_USE =
   "with HTTP rules that deny, a sandbox cannot use its proxy itself: unset HTTP_PROXY and HTTPS_PROXY";

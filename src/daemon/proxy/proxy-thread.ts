@@ -4,7 +4,7 @@ import { workerData } from "node:worker_threads";
 import type { CheckedRequest, ProxyClients } from "../../domain/index.ts";
 import { realClock } from "../../system/clock.ts";
 import { linkToParent } from "../../system/threads/linked-thread.ts";
-import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
+import { type TrustPaths, TrustStore } from "../../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
 import { ConnectionBudget, type SharedBudget } from "./connection-budget.ts";
 import type { RoutedPolicy } from "./proxy-client.ts";

@@ -13,8 +13,8 @@ import {
 } from "../../domain/index.ts";
 import type { Remote } from "../../system/threads/remote.ts";
 import { startThread } from "../../system/threads/linked-thread.ts";
-import type { TrustPaths } from "../images/source/trust.ts";
-import type { ProxyAddress } from "../runtime/network/node-rules.ts";
+import type { TrustPaths } from "../../images/source/trust.ts";
+import type { ProxyAddress } from "../../runtime/network/node-rules.ts";
 import {
   ConnectionBudget,
   createBudget,

@@ -18,8 +18,8 @@ import {
   whyRefusedAddress,
 } from "../../domain/index.ts";
 import { listAttachedNetworks } from "../host/attached-networks.ts";
-import { lookUpBehindProxy } from "../host/outgoing/proxied-lookup.ts";
-import type { GuardedRequest, RequestLimits } from "../images/source/http.ts";
+import { lookUpBehindProxy } from "../../system/outgoing/proxied-lookup.ts";
+import type { GuardedRequest, RequestLimits } from "../../images/source/http.ts";
 import { findRule, selectRules } from "./http-rules.ts";
 import { type NodeDenials, type RuleSet, listBindingRules } from "./request-rules.ts";
 

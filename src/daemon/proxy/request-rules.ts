@@ -13,7 +13,7 @@ import {
   toGuestNetwork,
 } from "../../domain/index.ts";
 import type { Config } from "../host/config.ts";
-import type { RequestLimits } from "../images/source/http.ts";
+import type { RequestLimits } from "../../images/source/http.ts";
 import { allowsQuery, createAddressCheck, findNameRefusal } from "./address-rules.ts";
 
 export type NodeDenials = Pick<Config, "guest_network" | "guest_network_deny">;

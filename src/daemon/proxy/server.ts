@@ -4,8 +4,8 @@
 import { once } from "node:events";
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import type { CheckedRequest, RequestCheck } from "../../domain/index.ts";
-import { peek } from "../host/outgoing/peek.ts";
-import { lookUpBehindProxy } from "../host/outgoing/proxied-lookup.ts";
+import { peek } from "../../system/outgoing/peek.ts";
+import { lookUpBehindProxy } from "../../system/outgoing/proxied-lookup.ts";
 import { HostCertificates } from "./certificates.ts";
 import type { ConnectionBudget } from "./connection-budget.ts";
 import { type ConnectionDeps, ProxyConnection } from "./connection.ts";

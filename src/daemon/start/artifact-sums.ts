@@ -1,6 +1,6 @@
 /** Computes the SHA-256 of stored artifacts, which other programs check their downloads against. */
 import type { ArtifactStore } from "../../domain/index.ts";
-import type { SumFile } from "../host/bulk/file-sum.ts";
+import type { SumFile } from "../../system/bulk/file-sum.ts";
 import type { ArtifactSums } from "../http/kit/ports.ts";
 
 /** Each file is read once, on demand: its bytes never change. */

@@ -13,12 +13,12 @@ import {
 } from "../../domain/index.ts";
 import type { ObjectStore } from "../control/bucket/object-store.ts";
 import type { Config } from "../host/config.ts";
-import { findProxy, readProxies } from "../host/outgoing/proxies.ts";
-import { ProxyError } from "../host/outgoing/proxy-error.ts";
+import { findProxy, readProxies } from "../../system/outgoing/proxies.ts";
+import { ProxyError } from "../../system/outgoing/proxy-error.ts";
 import { AUTHORITY_ADVICE, CERTIFICATE_ERRORS, errorCode } from "../../system/tls-failures.ts";
-import { createRoute } from "../images/source/proxy-route.ts";
-import { serverTrustPaths } from "../images/source/search-paths.ts";
-import { TrustStore } from "../images/source/trust.ts";
+import { createRoute } from "../../images/source/proxy-route.ts";
+import { serverTrustPaths } from "../../images/source/search-paths.ts";
+import { TrustStore } from "../../images/source/trust.ts";
 import { readBucketCredentials } from "./bucket-secrets.ts";
 
 const CONNECT_MS = 5_000;

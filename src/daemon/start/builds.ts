@@ -3,7 +3,7 @@ import type { RuntimeDriver } from "../../domain/index.ts";
 import { serveJobRpc } from "../control/jobs/job-rpc.ts";
 import { Variants } from "../control/templates/variants.ts";
 import type { Egress } from "./egress.ts";
-import { listRootfsPackages } from "../images/rootfs-packages.ts";
+import { listRootfsPackages } from "../../images/rootfs-packages.ts";
 import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { GuestMemory } from "../control/builds/build-guest.ts";

@@ -2,9 +2,9 @@
 import { X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
 import { errorText, visibleText, type Finding } from "../../domain/index.ts";
-import { readCertificates } from "../host/certificates.ts";
+import { readCertificates } from "../../system/certificates.ts";
 import { DEFAULT_CA_FILE } from "../host/config.ts";
-import type { TrustConfig } from "../images/source/search-paths.ts";
+import type { TrustConfig } from "../../images/source/search-paths.ts";
 
 const RENEWAL_MS = 30 * 86_400_000;
 

@@ -6,9 +6,9 @@ import { stat } from "node:fs/promises";
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { AppError, imagePolicy, isAppError } from "../../domain/index.ts";
-import { readCertificates } from "../host/certificates.ts";
+import { readCertificates } from "../../system/certificates.ts";
 import { readClusterSecret } from "../host/cluster-secret.ts";
-import { readPublicKeys } from "../host/public-keys.ts";
+import { readPublicKeys } from "../../system/public-keys.ts";
 import { readCertificate } from "../host/tls-certificate.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { readBytes, readTextFile } from "../../system/text-file.ts";
@@ -76,7 +76,7 @@ export async function checkConfig(
  * @throws AppError driver_unavailable, driver_failed
  */
 export const checkDriver = async (config: Config): Promise<void> =>
-  (await import("../runtime/drivers.ts")).assertDriver({
+  (await import("../../runtime/drivers.ts")).assertDriver({
     requested: config.driver,
     execDriver: config.exec_driver,
     guestDir: config.guest_dir,

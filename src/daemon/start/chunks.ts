@@ -8,7 +8,7 @@ import { ChunkImages, PackCache, adoptSingleFiles, type PackStore } from "../../
 import { NodeChunkStore, type ChunkStoreDeps } from "../control/chunks/chunk-store.ts";
 import { StartLists, type StartListDeps } from "../control/chunks/start-lists.ts";
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
-import { DiskServer } from "../runtime/nbd/disk-server.ts";
+import { DiskServer } from "../../runtime/nbd/disk-server.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";
 
 export interface OpenedChunkFiles {

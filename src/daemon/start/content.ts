@@ -1,11 +1,11 @@
 /** The work on stored content: collection, merges and repairs. */
 import { isAbsolute } from "node:path";
 import { findConcurrency, hasProcess, volumeKey, type HashOptions } from "../../domain/index.ts";
-import { usableCores } from "../host/effects/own-limits.ts";
+import { usableCores } from "../../system/processes/own-limits.ts";
 import { ContentScrub } from "../control/content/content-scrub.ts";
 import { Merges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
-import { stopAll } from "../work/work-queues.ts";
+import { stopAll } from "../../system/work/work-queues.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";

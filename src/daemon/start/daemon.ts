@@ -15,7 +15,7 @@ import {
 import { realHistoryFiles } from "../host/effects/history-files.ts";
 import { describeMemoryLimit, freeMemory, usableMemory } from "../host/effects/memory.ts";
 import { createProcessorMeter } from "../host/effects/processors.ts";
-import { replaceFile } from "../../storage/durable.ts";
+import { replaceFile } from "../../system/durable.ts";
 import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { createReadiness } from "../control/cluster/readiness.ts";

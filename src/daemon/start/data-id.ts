@@ -2,7 +2,7 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isNoFile } from "../../domain/index.ts";
-import { replaceFile } from "../../storage/durable.ts";
+import { replaceFile } from "../../system/durable.ts";
 import { DATA_ID_FILE } from "../../system/data-folder.ts";
 import type { DaemonDeps } from "./deps.ts";
 

@@ -2,7 +2,7 @@
 import type { Clock, Log, Random, Tracer } from "../../domain/index.ts";
 import type { Departure } from "../control/cluster/formation-state.ts";
 import type { ReportDeps } from "../debug/report.ts";
-import type { Bulk } from "../host/bulk/bulk.ts";
+import type { Bulk } from "../../system/bulk/bulk.ts";
 import type { Config } from "../host/config.ts";
 import type { RestartListener } from "../http/server/restart-listener.ts";
 import type { Metrics } from "../host/metrics.ts";

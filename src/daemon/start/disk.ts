@@ -9,7 +9,7 @@ import { DiskGuard } from "../control/disk/guard.ts";
 import { createOrphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
-import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
+import { RESYNC_MS, type WorkQueue } from "../../system/work/work-queue.ts";
 import { forModule } from "./deps.ts";
 import type { State, Closers, HostState } from "./state.ts";
 import type { Work } from "./builds.ts";

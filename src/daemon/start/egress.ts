@@ -1,7 +1,7 @@
 /** The part of the composition root that connects the proxy with secrets, sandboxes and builds. */
 import { join } from "node:path";
 import type { EgressProxy, RuntimeDriver } from "../../domain/index.ts";
-import { makeFolders, replaceFile } from "../../storage/durable.ts";
+import { makeFolders, replaceFile } from "../../system/durable.ts";
 import type { BuildEgress } from "../control/builds/build-secrets.ts";
 import { findProxyPolicy } from "../control/lifecycle/proxy-policy.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";

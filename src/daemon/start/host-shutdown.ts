@@ -2,10 +2,10 @@
 import { unlink } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, Log } from "../../domain/index.ts";
-import { deferEnds, hasEndSignal } from "../host/end-signals.ts";
+import { deferEnds, hasEndSignal } from "../../system/processes/end-signals.ts";
 import { HOST_SHUTDOWN, toPauseRequest } from "../host/lifecycle.ts";
-import type { ProcessId } from "../host/process-id.ts";
-import { findVms } from "../runtime/drivers.ts";
+import type { ProcessId } from "../../system/processes/process-id.ts";
+import { findVms } from "../../runtime/drivers.ts";
 import type { Daemon } from "./daemon.ts";
 
 /** Init signals one process after the other, and may begin with the daemon. */

@@ -37,7 +37,7 @@ import { createSandboxApi } from "../http/page/sandbox-api.ts";
 import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
 import { listen, type Listening } from "../http/server/server.ts";
 import { createPageSessions } from "../http/page/page-sessions.ts";
-import type { WorkQueues } from "../work/work-queues.ts";
+import type { WorkQueues } from "../../system/work/work-queues.ts";
 import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
 import { projectWebhooks } from "../http/scope/project-webhooks.ts";

@@ -1,22 +1,22 @@
 /** The part of the composition root that converts, supplies and removes images. It needs no guest. */
 import { join } from "node:path";
 import type { KeyedLock, ResolvedImage, RootfsBuilder } from "../../domain/index.ts";
-import { makeFolders } from "../../storage/durable.ts";
+import { makeFolders } from "../../system/durable.ts";
 import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
 import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
 import { isHeldElsewhere, isLedBy, type Builder } from "../control/artifacts/builder.ts";
-import { neededBytes } from "../images/disk-space.ts";
+import { neededBytes } from "../../images/disk-space.ts";
 import { ImageOrigins } from "../control/artifacts/image-origins.ts";
 import { GraceTimes } from "../control/artifacts/grace-times.ts";
-import { createRootfsBuilder } from "../images/rootfs-builder.ts";
-import { createImageSource } from "../images/source/source.ts";
+import { createRootfsBuilder } from "../../images/rootfs-builder.ts";
+import { createImageSource } from "../../images/source/source.ts";
 import { createConversions } from "./conversions.ts";
 import { forModule } from "./deps.ts";
 import { sourceOptions } from "./secrets.ts";
 import type { BaseState } from "./state.ts";
 import { type Uploads, projectUploadName } from "../control/builds/uploads.ts";
-import type { WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueue } from "../../system/work/work-queue.ts";
 import type { BuildDeps } from "../control/templates/job-run.ts";
 import { ImageSupply } from "../control/artifacts/image-supply.ts";
 

@@ -6,9 +6,9 @@ import { access, readFile } from "node:fs/promises";
 import { basename } from "node:path";
 import { ANNOTATIONS, AppError, type CreateFromImageRequest } from "../../domain/index.ts";
 import type { InjectionPlan } from "../control/artifacts/artifacts.ts";
-import { toPem } from "../host/certificates.ts";
+import { toPem } from "../../system/certificates.ts";
 import { readBytes } from "../../system/text-file.ts";
-import { caFingerprint } from "../images/layers/ca.ts";
+import { caFingerprint } from "../../images/layers/ca.ts";
 
 /**
  * Reads the files that a request injects. If `with_cube_ca` is true, the certificate is required;

@@ -20,9 +20,9 @@ import type { Moves } from "../control/ownership/moves/moves.ts";
 import { AutoDelete } from "../control/sandboxes/background/auto-delete.ts";
 import { HealthChecks } from "../control/sandboxes/background/health-checks.ts";
 import { GuestCommands } from "../control/sandboxes/guest-commands.ts";
-import { stopAll } from "../work/work-queues.ts";
+import { stopAll } from "../../system/work/work-queues.ts";
 import { forModule } from "./deps.ts";
-import { usableCores } from "../host/effects/own-limits.ts";
+import { usableCores } from "../../system/processes/own-limits.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 

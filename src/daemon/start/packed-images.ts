@@ -3,7 +3,7 @@ import type { RuntimeDriver } from "../../domain/index.ts";
 import { startImageForms } from "../control/chunks/image-forms.ts";
 import { startPackCollection } from "../control/chunks/pack-collection.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
-import { stopAll } from "../work/work-queues.ts";
+import { stopAll } from "../../system/work/work-queues.ts";
 import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import { isWantedInPacks, listBusyDigests } from "../control/chunks/packed-choice.ts";

@@ -6,7 +6,7 @@ import {
   type Finding,
 } from "../../domain/index.ts";
 import { listOwnArchitectures } from "../host/architecture.ts";
-import { findInstalledQemu, findOutdatedGuests } from "../runtime/drivers.ts";
+import { findInstalledQemu, findOutdatedGuests } from "../../runtime/drivers.ts";
 import type { State } from "./state.ts";
 
 interface ProgramCheckDeps extends Pick<State, "config" | "dirs" | "accessTokens"> {

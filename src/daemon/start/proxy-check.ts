@@ -6,7 +6,7 @@ import http from "node:http";
 import https from "node:https";
 import { createSecureContext, rootCertificates, type SecureContext } from "node:tls";
 import { errorText, parseRegistryMirror, type Finding, type Log } from "../../domain/index.ts";
-import { followCertificates } from "../host/certificates.ts";
+import { followCertificates } from "../../system/certificates.ts";
 import type { Config } from "../host/config.ts";
 import {
   assertUsable,
@@ -15,12 +15,12 @@ import {
   findProxy,
   readProxies,
   type NamedProxy,
-} from "../host/outgoing/proxies.ts";
-import { createProxyAgent } from "../host/outgoing/proxy-clients.ts";
-import { LOGIN_STATUS, ProxyError, statusError } from "../host/outgoing/proxy-error.ts";
+} from "../../system/outgoing/proxies.ts";
+import { createProxyAgent } from "../../system/outgoing/proxy-clients.ts";
+import { LOGIN_STATUS, ProxyError, statusError } from "../../system/outgoing/proxy-error.ts";
 import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../../system/tls-failures.ts";
-import { serverTrustPaths } from "../images/source/search-paths.ts";
-import { TrustStore } from "../images/source/trust.ts";
+import { serverTrustPaths } from "../../images/source/search-paths.ts";
+import { TrustStore } from "../../images/source/trust.ts";
 
 const STEP_MS = 4_000;
 /** No server has this name, so the proxy responds itself, and signs that with its own authority. */

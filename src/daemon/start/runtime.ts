@@ -20,17 +20,17 @@ import { DiskHolders } from "../control/leases/disk-holders.ts";
 import { GuestLeases } from "../control/leases/guest-leases.ts";
 import type { SandboxStarts } from "../control/lifecycle/starts.ts";
 import { CleanupPlans } from "../control/volumes/cleanup-plans.ts";
-import { readDescriptorLimit, usableCores } from "../host/effects/own-limits.ts";
+import { readDescriptorLimit, usableCores } from "../../system/processes/own-limits.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory, usableMemory } from "../host/effects/memory.ts";
 import { ThreadBrake } from "../host/memory-brake/thread-brake.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
-import { serverTrustPaths } from "../images/source/search-paths.ts";
-import { volumeFileSystem } from "../images/volume-image.ts";
+import { serverTrustPaths } from "../../images/source/search-paths.ts";
+import { volumeFileSystem } from "../../images/volume-image.ts";
 import { ThreadForwarder } from "../packets/thread-forwarder.ts";
 import { ThreadProxy } from "../proxy/proxy.ts";
-import { readLayerManifest } from "../runtime/disk/layer-file.ts";
+import { readLayerManifest } from "../../runtime/disk/layer-file.ts";
 import { enablePacks } from "./packed-images.ts";
 import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
@@ -39,7 +39,7 @@ import {
   createDriver,
   createForeignSandboxes,
   type SelectedDriver,
-} from "../runtime/drivers.ts";
+} from "../../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
 import {
   MemoryAdmission,
@@ -57,7 +57,7 @@ import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
 import { SharedBoots } from "../control/replicas/shared-boot.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
-import { listRootfsPackages } from "../images/rootfs-packages.ts";
+import { listRootfsPackages } from "../../images/rootfs-packages.ts";
 import { createTransfers, type Transfers } from "./transfers.ts";
 
 /** The driver, and how this node describes it to others. */

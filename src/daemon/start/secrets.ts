@@ -8,10 +8,10 @@ import {
   parseRegistryMirror,
   type PolicyConfig,
 } from "../../domain/index.ts";
-import { loginPaths, trustPaths, type TrustConfig } from "../images/source/search-paths.ts";
-import { readProxies, toProxyVariables, type ProxyConfig } from "../host/outgoing/proxies.ts";
-import type { SourceOptions } from "../images/source/source.ts";
-import { readCertificates } from "../host/certificates.ts";
+import { loginPaths, trustPaths, type TrustConfig } from "../../images/source/search-paths.ts";
+import { readProxies, toProxyVariables, type ProxyConfig } from "../../system/outgoing/proxies.ts";
+import type { SourceOptions } from "../../images/source/source.ts";
+import { readCertificates } from "../../system/certificates.ts";
 import type { Config } from "../host/config.ts";
 import { readTextFile } from "../../system/text-file.ts";
 import type { AuthToken } from "../http/kit/ports.ts";
@@ -89,7 +89,7 @@ export async function sourceOptions(
     createGuard: (limits) => (request) => guardRequest({ ...limits, node: config }, request),
     policy: imagePolicy(config),
     async readBusybox(architecture) {
-      const { readGuestBusybox } = await import("../runtime/guest/guest-busybox.ts");
+      const { readGuestBusybox } = await import("../../runtime/guest/guest-busybox.ts");
       return readGuestBusybox(config.guest_dir, architecture);
     },
   };

@@ -11,8 +11,8 @@ import {
   type Log,
   type Random,
 } from "../../domain/index.ts";
-import { createBulk } from "../host/bulk/bulk.ts";
-import { skipHoles } from "../host/bulk/skip-holes.ts";
+import { createBulk } from "../../system/bulk/bulk.ts";
+import { skipHoles } from "../../system/bulk/skip-holes.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { createDataFolder } from "../host/create-data-folder.ts";
 import { watchProcess } from "../host/lifecycle.ts";
@@ -23,7 +23,7 @@ import { createRecentLog } from "../host/recent-log.ts";
 import { createNotifier } from "../host/systemd.ts";
 import { RestartListener } from "../http/server/restart-listener.ts";
 import { logAccelerator } from "./accelerator-log.ts";
-import { listExtents } from "../host/effects/file-extents.ts";
+import { listExtents } from "../../system/files/file-extents.ts";
 import { unusableFiles } from "./check.ts";
 import { startDaemon, type Daemon } from "./daemon.ts";
 import { watchLoopLag } from "./health.ts";

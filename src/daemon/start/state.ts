@@ -13,7 +13,7 @@ import {
   type ContentStore,
   type Folders,
 } from "../../domain/index.ts";
-import { makeFolders } from "../../storage/durable.ts";
+import { makeFolders } from "../../system/durable.ts";
 import {
   createCluster,
   openDataChannels,
@@ -79,19 +79,19 @@ import { ArtifactHolds } from "../control/artifacts/holds.ts";
 import type { ImageSupply } from "../control/artifacts/image-supply.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
-import { WorkQueues } from "../work/work-queues.ts";
-import { volumeFileSystem } from "../images/volume-image.ts";
-import { LayerMacs } from "../runtime/disk/layer-macs.ts";
-import { LayeredDisks } from "../runtime/disk/layered-disks.ts";
-import { NodeLocks } from "../runtime/disk/shared-locks.ts";
-import { createVolumeImages } from "../runtime/disk/volume-images.ts";
-import { listExtents } from "../host/effects/file-extents.ts";
+import { WorkQueues } from "../../system/work/work-queues.ts";
+import { volumeFileSystem } from "../../images/volume-image.ts";
+import { LayerMacs } from "../../runtime/disk/layer-macs.ts";
+import { LayeredDisks } from "../../runtime/disk/layered-disks.ts";
+import { NodeLocks } from "../../runtime/disk/shared-locks.ts";
+import { createVolumeImages } from "../../runtime/disk/volume-images.ts";
+import { listExtents } from "../../system/files/file-extents.ts";
 import { makePrivate } from "../host/create-data-folder.ts";
-import { endScratchVms } from "../runtime/drivers.ts";
+import { endScratchVms } from "../../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
-import { followCertificates } from "../host/certificates.ts";
+import { followCertificates } from "../../system/certificates.ts";
 import { isolatesGuests, markNewDataFolder } from "../host/guest-network.ts";
 import { migrate } from "./migrations/migrate.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";

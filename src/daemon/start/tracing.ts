@@ -1,9 +1,9 @@
 /** Opens the tracer, and loads OpenTelemetry's SDK, only if tracing is on. */
-import { findProxy, readProxies } from "../host/outgoing/proxies.ts";
+import { findProxy, readProxies } from "../../system/outgoing/proxies.ts";
 import type { OpenTracer } from "../host/tracing/otlp.ts";
 import { traceTarget } from "../host/tracing/target.ts";
-import { serverTrustPaths } from "../images/source/search-paths.ts";
-import { TrustStore } from "../images/source/trust.ts";
+import { serverTrustPaths } from "../../images/source/search-paths.ts";
+import { TrustStore } from "../../images/source/trust.ts";
 import type { DaemonDeps } from "./deps.ts";
 
 export async function openTracer(

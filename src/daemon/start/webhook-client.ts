@@ -13,17 +13,17 @@ import {
   withTimeLimit,
 } from "../../domain/index.ts";
 import type { Post, PostResult } from "../control/webhooks/ports.ts";
-import { findProxy, readProxies, type ProxyConfig } from "../host/outgoing/proxies.ts";
+import { findProxy, readProxies, type ProxyConfig } from "../../system/outgoing/proxies.ts";
 import {
   AUTHORITY_ADVICE,
   CERTIFICATE_ERRORS,
   NO_TLS_ERRORS,
   errorCode,
 } from "../../system/tls-failures.ts";
-import { createRoute } from "../images/source/proxy-route.ts";
-import { serverTrustPaths, type TrustConfig } from "../images/source/search-paths.ts";
-import { parseRetryAfter } from "../images/source/retry.ts";
-import { TrustStore } from "../images/source/trust.ts";
+import { createRoute } from "../../images/source/proxy-route.ts";
+import { serverTrustPaths, type TrustConfig } from "../../images/source/search-paths.ts";
+import { parseRetryAfter } from "../../images/source/retry.ts";
+import { TrustStore } from "../../images/source/trust.ts";
 import { type Limits, guardRequest } from "../proxy/request-guard.ts";
 
 const { responseMs } = WEBHOOK_LIMITS;

@@ -9,7 +9,7 @@ import { startTrialLoads } from "../control/replicas/trial-loads.ts";
 import { startCopyRepair } from "../control/snapshots/copy-repair.ts";
 import { OwnSnapshots } from "../control/snapshots/own-snapshots.ts";
 import { dropForgottenProgress } from "../control/templates/progress.ts";
-import { RESYNC_MS, RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../../system/work/work-queue.ts";
 import { startRemovedNodes } from "../control/cluster/removed-nodes.ts";
 import { trimJobs } from "../control/jobs/job-list.ts";
 import { lostImageWork } from "../control/templates/lost-images.ts";

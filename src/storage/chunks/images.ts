@@ -20,7 +20,7 @@ import {
   type StartListKey,
 } from "../../domain/index.ts";
 import { DIGEST, digestHex } from "../digest.ts";
-import { makeFolders, replaceFile, syncFolder, type ReplaceOptions } from "../durable.ts";
+import { makeFolders, replaceFile, syncFolder, type ReplaceOptions } from "../../system/durable.ts";
 import { writeManifestFile } from "./manifest-file.ts";
 
 const ARTIFACT_ID = "artifact-id";

@@ -18,7 +18,7 @@ import {
   type LayerStateUse,
   type PackedArtifacts,
 } from "../../domain/index.ts";
-import { makeFolders, replaceFile } from "../durable.ts";
+import { makeFolders, replaceFile } from "../../system/durable.ts";
 
 /** How long the states of an interrupted conversion wait for the next attempt. */
 const UNLISTED_MS = 60 * 60_000;

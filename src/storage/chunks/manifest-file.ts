@@ -2,7 +2,7 @@
 import { open, rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { viewEncodedManifest, type ChunkManifest } from "../../domain/index.ts";
-import { commitFile, makeFolders, writeExactly } from "../durable.ts";
+import { commitFile, makeFolders, writeExactly } from "../../system/durable.ts";
 
 const BLOCK_BYTES = 4_096;
 const ZERO_BLOCK = Buffer.alloc(BLOCK_BYTES);

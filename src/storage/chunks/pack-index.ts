@@ -27,7 +27,7 @@ import {
   findInBucket,
 } from "../../formats/packs/index-file.ts";
 import { writeAll } from "../../formats/packs/pack-writer.ts";
-import { commitFile, makeFolders, writeExactly } from "../durable.ts";
+import { commitFile, makeFolders, writeExactly } from "../../system/durable.ts";
 
 /** About 2 ms. */
 export const ENTRIES_PER_TURN = 256;

@@ -36,7 +36,7 @@ import type { ChunkLocation } from "../../formats/packs/entries.ts";
 import { measurePack } from "../../formats/packs/pack-file.ts";
 import { runPackTask, type RunPackTask } from "../../formats/packs/pack-tasks.ts";
 import type { WastefulPack } from "../../formats/packs/survey.ts";
-import { syncFolder } from "../durable.ts";
+import { syncFolder } from "../../system/durable.ts";
 import { ENTRIES_PER_TURN, PackIndex } from "./pack-index.ts";
 
 /** Also the most that the collector needs free to make progress. */

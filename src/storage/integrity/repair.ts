@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import { open, readFile, readdir, rename, truncate, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { AppError, type Log } from "../../domain/index.ts";
-import { syncFolder } from "../durable.ts";
+import { syncFolder } from "../../system/durable.ts";
 import { CheckedFile } from "./checksum.ts";
 import { checkLog, listLogs, readSequences } from "./log-file.ts";
 import { filesInUse } from "./manifest.ts";

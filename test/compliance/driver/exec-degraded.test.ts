@@ -1,6 +1,6 @@
 /** The exec driver without its optional capabilities, and with damaged files. */
 import { describe } from "vitest";
-import { CAPABILITIES } from "../../../src/daemon/runtime/exec/contract.ts";
+import { CAPABILITIES } from "../../../src/runtime/exec/contract.ts";
 import { describeDamage } from "./damage.ts";
 import { describeCapabilities } from "./suite.ts";
 import { EXEC, reference } from "./subjects.ts";

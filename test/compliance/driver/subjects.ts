@@ -3,10 +3,10 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect } from "vitest";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { realClock } from "../../../src/system/clock.ts";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { ExecDriver } from "../../../src/daemon/runtime/exec/driver.ts";
+import { realRandom } from "../../../src/system/random.ts";
+import { ExecDriver } from "../../../src/runtime/exec/driver.ts";
 import type { DriverSandbox, DriverSnapshot, RuntimeDriver } from "../../../src/domain/index.ts";
 import { processesBelow } from "../../support/daemon.ts";
 import { referenceDriver } from "../../support/exec-driver.ts";

@@ -5,7 +5,7 @@
 import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, describe, expect, test } from "vitest";
-import { DRIVER_FILE, findDriver } from "../../../src/daemon/runtime/vm/folders/sandbox-folders.ts";
+import { DRIVER_FILE, findDriver } from "../../../src/runtime/vm/folders/sandbox-folders.ts";
 import {
   assertCapability,
   toCapabilities,

@@ -1,6 +1,6 @@
 /** The drivers' suite over the reference executable, the rootfs driver and the simulation's. */
 import { beforeAll, describe, expect } from "vitest";
-import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
+import { createRootfsDriver } from "../../../src/runtime/rootfs/driver.ts";
 import { simDriver } from "../../simulation/daemon/driver.ts";
 import { Machine, type HeldFile } from "../../simulation/daemon/machine.ts";
 import { Disk } from "../../simulation/disk.ts";

@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { afterAll, beforeAll } from "vitest";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
 import { realClock } from "../../../src/system/clock.ts";
 import { waitFor, type Row, type TestDaemon } from "../../support/daemon.ts";
 import { guestDaemon, joinMember, startWebDaemon } from "../../support/guest-daemon.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { assembleOciLayout } from "../../../scripts/lib/oci-layout.mjs";
 import type { CliIo } from "../../../src/client/api/io.ts";
 import { SILENT_IO } from "../../../src/client/library/connection.ts";
-import { runCli } from "../../../src/daemon/cli/run.ts";
+import { runCli } from "../../../src/cli/run.ts";
 import { TestDaemon } from "../../support/daemon.ts";
 import { referenceDriver } from "../../support/exec-driver.ts";
 import { scaled } from "../../support/time-scale.ts";

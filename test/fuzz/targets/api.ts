@@ -1,11 +1,11 @@
 /** Requests to the three HTTP APIs, and their way into records. */
-import { translated } from "../../../src/daemon/cli/cubemastercli/request-file.ts";
+import { translated } from "../../../src/cli/cubemastercli/request-file.ts";
 import {
   readArtifact,
   toImageRequest,
   notesOn,
   readOldRequest,
-} from "../../../src/daemon/cli/import-cubesandbox/request.ts";
+} from "../../../src/cli/import-cubesandbox/request.ts";
 import { parseBody } from "../../../src/daemon/http/kit/body.ts";
 import { toBuildRequest, startBuildSchema } from "../../../src/daemon/http/e2b/build-request.ts";
 import {

@@ -5,20 +5,20 @@ import { rmSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { crc32, gzipSync, inflateRawSync, type InflateRaw } from "node:zlib";
 import { execFileSync } from "node:child_process";
-import { readExt4 } from "../../../src/daemon/cli/import-cubesandbox/rootfs.ts";
+import { readExt4 } from "../../../src/cli/import-cubesandbox/rootfs.ts";
 import { readBundle } from "../../../src/daemon/control/bundles/read.ts";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { listArchive } from "../../../src/formats/archives.ts";
-import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
-import { layerContent } from "../../../src/daemon/images/layers/layer-content.ts";
-import { applyLayer } from "../../../src/daemon/images/layers/layer-stream.ts";
+import { Ext4Writer } from "../../../src/images/ext4/writer.ts";
+import { layerContent } from "../../../src/images/layers/layer-content.ts";
+import { applyLayer } from "../../../src/images/layers/layer-stream.ts";
 import { LAYER_LIMITS } from "../../../src/formats/tar/limits.ts";
-import { Overlay } from "../../../src/daemon/images/layers/overlay.ts";
-import type { RootfsTree } from "../../../src/daemon/images/rootfs-tree.ts";
+import { Overlay } from "../../../src/images/layers/overlay.ts";
+import type { RootfsTree } from "../../../src/images/rootfs-tree.ts";
 import { openArchive } from "../../../src/formats/oci/archive.ts";
 import { decompress } from "../../../src/formats/compression/decompress.ts";
 import { ownMemory } from "../../../src/formats/compression/pieces.ts";
-import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
+import { encode } from "../../../src/runtime/agent/frames.ts";
 import {
   decodeChunkManifest,
   encodeChunkManifest,
@@ -36,7 +36,7 @@ import {
   type Input,
   type Target,
 } from "../target.ts";
-import { openScratch } from "../../../src/daemon/images/source/prefetch.ts";
+import { openScratch } from "../../../src/images/source/prefetch.ts";
 
 const SPARSE = { "GNU.sparse.major": "1", "GNU.sparse.minor": "0", "GNU.sparse.realsize": "900" };
 const OLD_SPARSE = [

@@ -2,12 +2,9 @@
 import assert from "node:assert/strict";
 import { Response } from "undici";
 import type { Client } from "../../../src/client/api/client.ts";
-import { planFor, toRebuildRequest } from "../../../src/daemon/cli/import-cubesandbox/plan.ts";
-import { toSandboxRequest } from "../../../src/daemon/cli/import-cubesandbox/request.ts";
-import {
-  openCubeService,
-  serviceAddress,
-} from "../../../src/daemon/cli/import-cubesandbox/service.ts";
+import { planFor, toRebuildRequest } from "../../../src/cli/import-cubesandbox/plan.ts";
+import { toSandboxRequest } from "../../../src/cli/import-cubesandbox/request.ts";
+import { openCubeService, serviceAddress } from "../../../src/cli/import-cubesandbox/service.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { toBytes, codes, mapValues, shortText, type Target } from "../target.ts";
 

@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { Duplex, PassThrough } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { toEntry } from "../../../src/daemon/http/envd/entries.ts";
-import { VERBS } from "../../../src/daemon/runtime/exec/contract.ts";
-import { readEntries } from "../../../src/daemon/runtime/agent/entries.ts";
+import { VERBS } from "../../../src/runtime/exec/contract.ts";
+import { readEntries } from "../../../src/runtime/agent/entries.ts";
 import {
   FRAME_BYTES,
   FrameReader,
@@ -13,17 +13,17 @@ import {
   RESPONSE,
   encode,
   type Part,
-} from "../../../src/daemon/runtime/agent/frames.ts";
-import { startCommand } from "../../../src/daemon/runtime/agent/guest-commands.ts";
-import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
-import { measureGuest } from "../../../src/daemon/runtime/agent/guest-use.ts";
+} from "../../../src/runtime/agent/frames.ts";
+import { startCommand } from "../../../src/runtime/agent/guest-commands.ts";
+import { AgentConnection } from "../../../src/runtime/agent/agent-connection.ts";
+import { measureGuest } from "../../../src/runtime/agent/guest-use.ts";
 import { findUser } from "../../../src/domain/guest/agent/guest-users.ts";
-import { watchFolder } from "../../../src/daemon/runtime/agent/guest-watch.ts";
-import { readNote } from "../../../src/daemon/runtime/agent/process-note.ts";
-import { readConsole } from "../../../src/daemon/runtime/vm/guests/console.ts";
-import { joinStates } from "../../../src/daemon/runtime/qemu/memory/device-state.ts";
-import { readForwards } from "../../../src/daemon/runtime/qemu/network/forwards.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
+import { watchFolder } from "../../../src/runtime/agent/guest-watch.ts";
+import { readNote } from "../../../src/runtime/agent/process-note.ts";
+import { readConsole } from "../../../src/runtime/vm/guests/console.ts";
+import { joinStates } from "../../../src/runtime/qemu/memory/device-state.ts";
+import { readForwards } from "../../../src/runtime/qemu/network/forwards.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
 import { generateExamples } from "../examples.ts";
 import {

@@ -17,8 +17,8 @@ import { parseTarget } from "../../../src/daemon/http/gateway/target.ts";
 import { parseForwardedCaller } from "../../../src/daemon/http/kit/forwarded-caller.ts";
 import { waitSeconds } from "../../../src/daemon/http/middleware/prefer-wait.ts";
 import { parseRange } from "../../../src/daemon/http/kit/range.ts";
-import { parseChallenges } from "../../../src/daemon/images/source/challenge.ts";
-import { parseRetryAfter } from "../../../src/daemon/images/source/retry.ts";
+import { parseChallenges } from "../../../src/images/source/challenge.ts";
+import { parseRetryAfter } from "../../../src/images/source/retry.ts";
 import {
   decodeText,
   parsePassword,

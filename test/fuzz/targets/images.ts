@@ -1,19 +1,15 @@
 /** Documents that describe and sign an image, and certificates. */
 import { createPrivateKey, createPublicKey } from "node:crypto";
 import { rootCertificates } from "node:tls";
-import { readCertificates } from "../../../src/daemon/host/certificates.ts";
-import { readPublicKeys } from "../../../src/daemon/host/public-keys.ts";
-import { bundleContains, parseCas } from "../../../src/daemon/images/layers/ca.ts";
+import { readCertificates } from "../../../src/system/certificates.ts";
+import { readPublicKeys } from "../../../src/system/public-keys.ts";
+import { bundleContains, parseCas } from "../../../src/images/layers/ca.ts";
 import { openArchive, type ArchiveFiles } from "../../../src/formats/oci/archive.ts";
-import { readDockerArchive } from "../../../src/daemon/images/source/docker-archive.ts";
-import {
-  joinLayers,
-  parseConfig,
-  parseManifest,
-} from "../../../src/daemon/images/source/manifest.ts";
-import { readLayout } from "../../../src/daemon/images/source/oci-layout.ts";
-import { choosePlatform, hostPlatform } from "../../../src/daemon/images/source/platform.ts";
-import { assertSigned } from "../../../src/daemon/images/source/signatures.ts";
+import { readDockerArchive } from "../../../src/images/source/docker-archive.ts";
+import { joinLayers, parseConfig, parseManifest } from "../../../src/images/source/manifest.ts";
+import { readLayout } from "../../../src/images/source/oci-layout.ts";
+import { choosePlatform, hostPlatform } from "../../../src/images/source/platform.ts";
+import { assertSigned } from "../../../src/images/source/signatures.ts";
 import { parseImagePattern } from "../../../src/domain/index.ts";
 import { signatureBundle, signatureImage } from "../../support/cosign.ts";
 import { sha256 } from "../../support/layers.ts";
@@ -27,7 +23,7 @@ import {
   type Parsers,
   type Target,
 } from "../target.ts";
-import { openScratch } from "../../../src/daemon/images/source/prefetch.ts";
+import { openScratch } from "../../../src/images/source/prefetch.ts";
 
 const PLATFORM = hostPlatform("x64");
 const describe = (type: string, bytes: Buffer) => ({

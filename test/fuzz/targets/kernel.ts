@@ -1,5 +1,5 @@
 /** The memory of a guest, in which a save looks for free pages. */
-import { UnknownKernel } from "../../../src/daemon/runtime/memory/kernel-memory.ts";
+import { UnknownKernel } from "../../../src/runtime/memory/kernel-memory.ts";
 import {
   FREE_TYPE,
   KERNEL_NOTE,

@@ -15,7 +15,7 @@ import { sandboxProtocol } from "../../../src/daemon/control/sandboxes/cluster/s
 import { secretUserProtocol } from "../../../src/daemon/control/secrets/secret-users.ts";
 import { webhookProtocol } from "../../../src/daemon/control/webhooks/progress.ts";
 import * as terminal from "../../../src/daemon/http/page/terminal-socket.ts";
-import * as registry from "../../../src/daemon/images/source/auth.ts";
+import * as registry from "../../../src/images/source/auth.ts";
 import * as lanes from "../../../src/gossip/channels/connection-pool.ts";
 import * as relays from "../../../src/gossip/libp2p/relays.ts";
 import * as admission from "../../../src/gossip/members/admission.ts";

@@ -1,10 +1,6 @@
 /** Bytes from a QEMU to the disk server. */
 import assert from "node:assert/strict";
-import {
-  MAX_READ_BYTES,
-  NbdSession,
-  type NbdEvent,
-} from "../../../src/daemon/runtime/nbd/protocol.ts";
+import { MAX_READ_BYTES, NbdSession, type NbdEvent } from "../../../src/runtime/nbd/protocol.ts";
 import { NBD_EXPORT, clientFlags, goOption, option, request } from "../../support/nbd.ts";
 import type { Target } from "../target.ts";
 

@@ -7,13 +7,13 @@ import {
   parseDpkg,
   parseNpm,
   parsePython,
-} from "../../../src/daemon/images/packages/databases.ts";
-import { readGoModules } from "../../../src/daemon/images/packages/go-binary.ts";
-import { Ext4Reader } from "../../../src/daemon/images/ext4/reader.ts";
-import { readPackages } from "../../../src/daemon/images/packages/read-packages.ts";
+} from "../../../src/images/packages/databases.ts";
+import { readGoModules } from "../../../src/images/packages/go-binary.ts";
+import { Ext4Reader } from "../../../src/images/ext4/reader.ts";
+import { readPackages } from "../../../src/images/packages/read-packages.ts";
 import { LAYER_LIMITS } from "../../../src/formats/tar/limits.ts";
-import { parseRpm } from "../../../src/daemon/images/packages/rpm.ts";
-import { encode } from "../../../src/daemon/runtime/agent/frames.ts";
+import { parseRpm } from "../../../src/images/packages/rpm.ts";
+import { encode } from "../../../src/runtime/agent/frames.ts";
 import { isPlainError, some, type Parser, type Target } from "../target.ts";
 
 /** Makes an ELF file with two sections: their names, and Go's list of modules. */

@@ -1,10 +1,10 @@
 /** Files and values that people write. */
 import assert from "node:assert/strict";
-import { readLabels } from "../../../src/daemon/cli/kit/pair-files.ts";
+import { readLabels } from "../../../src/cli/kit/pair-files.ts";
 import { readClusterSecret } from "../../../src/daemon/host/cluster-secret.ts";
 import { describeConfig, exampleConfig, loadConfig } from "../../../src/daemon/host/config.ts";
 import { traceTarget } from "../../../src/daemon/host/tracing/target.ts";
-import { findLogin } from "../../../src/daemon/images/source/credentials.ts";
+import { findLogin } from "../../../src/images/source/credentials.ts";
 import {
   normalizedReference,
   parseReference,

@@ -1,16 +1,16 @@
 /** Snapshots from bundles, backups and other members: their disks and their descriptions. */
 import assert from "node:assert/strict";
 import { closeSync, openSync, readFileSync, rmSync, writeSync } from "node:fs";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import type { DiskFile } from "../../../src/daemon/runtime/disk/file-reader.ts";
-import { mergeToLayer, mergeToRaw } from "../../../src/daemon/runtime/disk/merge-files.ts";
-import { CLUSTER, emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
-import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
-import { readIntactSnapshot } from "../../../src/daemon/runtime/vm/folders/snapshot-record.ts";
-import { FLAT_DISK } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
-import { copyFiles, importFiles } from "../../../src/daemon/runtime/vm/snapshots/transfer.ts";
-import { createRootfsDriver } from "../../../src/daemon/runtime/rootfs/driver.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
+import type { DiskFile } from "../../../src/runtime/disk/file-reader.ts";
+import { mergeToLayer, mergeToRaw } from "../../../src/runtime/disk/merge-files.ts";
+import { CLUSTER, emptyOverlay } from "../../../src/runtime/disk/qcow2.ts";
+import { VM_FILES } from "../../../src/runtime/qemu/command.ts";
+import { QEMU_FORMAT } from "../../../src/runtime/qemu/format.ts";
+import { readIntactSnapshot } from "../../../src/runtime/vm/folders/snapshot-record.ts";
+import { FLAT_DISK } from "../../../src/runtime/vm/folders/vm-folder.ts";
+import { copyFiles, importFiles } from "../../../src/runtime/vm/snapshots/transfer.ts";
+import { createRootfsDriver } from "../../../src/runtime/rootfs/driver.ts";
 import { errorText, frozenSchema, type RuntimeDriver } from "../../../src/domain/index.ts";
 import { createDisks, diskIo } from "../../support/disks.ts";
 import { realClock as clock } from "../../support/real-clock.ts";

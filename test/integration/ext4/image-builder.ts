@@ -4,9 +4,9 @@ import { createHash } from "node:crypto";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Ext4Result } from "../../../src/daemon/images/ext4/groups.ts";
-import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
-import type { NodeMetadata, TreeNode } from "../../../src/daemon/images/rootfs-tree.ts";
+import type { Ext4Result } from "../../../src/images/ext4/groups.ts";
+import { Ext4Writer } from "../../../src/images/ext4/writer.ts";
+import type { NodeMetadata, TreeNode } from "../../../src/images/rootfs-tree.ts";
 
 export const metadata = (change: Partial<NodeMetadata> = {}): NodeMetadata => ({
   mode: 0o644,

@@ -1,7 +1,7 @@
 /** Filesystems with the highest supported number of entries and file size. */
 import { createHash } from "node:crypto";
 import { afterAll, expect, test } from "vitest";
-import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
+import { Ext4Writer } from "../../../src/images/ext4/writer.ts";
 import { sharedChunkRatio } from "../../support/shared-chunks.ts";
 import {
   CLEAN,

@@ -1,8 +1,8 @@
 import { createHash } from "node:crypto";
 import { closeSync, existsSync, openSync, readSync } from "node:fs";
 import { afterAll, expect, test } from "vitest";
-import { verifyImage } from "../../../src/daemon/images/ext4/verify.ts";
-import { Ext4Writer } from "../../../src/daemon/images/ext4/writer.ts";
+import { verifyImage } from "../../../src/images/ext4/verify.ts";
+import { Ext4Writer } from "../../../src/images/ext4/writer.ts";
 import { sharedChunkRatio } from "../../support/shared-chunks.ts";
 import {
   ACL,

@@ -1,7 +1,7 @@
 import { rmSync } from "node:fs";
 import fc from "fast-check";
 import { afterAll, expect, test } from "vitest";
-import type { TreeNode } from "../../../src/daemon/images/rootfs-tree.ts";
+import type { TreeNode } from "../../../src/images/rootfs-tree.ts";
 import {
   CLEAN,
   buildImage,

@@ -1,7 +1,7 @@
 /** Lists the commands of both programs, for tests that try each command. */
 import type { Argument, Command, Option } from "commander";
-import { createCubeProgram } from "../../../src/daemon/cli/cubemastercli/program.ts";
-import { registerLocal } from "../../../src/daemon/cli/host/local.ts";
+import { createCubeProgram } from "../../../src/cli/cubemastercli/program.ts";
+import { registerLocal } from "../../../src/cli/host/local.ts";
 import type { CliIo } from "../../../src/client/api/io.ts";
 import type { CliShell } from "../../support/cli-shell.ts";
 import { realClock, realRandom } from "../../support/http-app.ts";

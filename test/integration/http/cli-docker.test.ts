@@ -1,10 +1,10 @@
 /** Lists, id prefixes, help and the options that docker has, against the fake service. */
 import type { Command } from "commander";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { registerLocal } from "../../../src/daemon/cli/host/local.ts";
-import { separateArguments } from "../../../src/daemon/cli/kit/separate-arguments.ts";
-import { ageText } from "../../../src/daemon/cli/lists/print.ts";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
+import { registerLocal } from "../../../src/cli/host/local.ts";
+import { separateArguments } from "../../../src/cli/kit/separate-arguments.ts";
+import { ageText } from "../../../src/cli/lists/print.ts";
+import { realRandom } from "../../../src/system/random.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { aSandbox } from "../../support/fake-http-service.ts";

@@ -1,13 +1,9 @@
 /** Natural mistakes lead to the right command, and the help agrees with the parsers. */
 import type { Command } from "commander";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import {
-  KNOWN_COMMANDS,
-  KNOWN_OPTIONS,
-  NOUNS,
-} from "../../../src/daemon/cli/mistakes/known-mistakes.ts";
-import { listChildren, suggestCommands } from "../../../src/daemon/cli/mistakes/suggestions.ts";
-import { commandPath, findChild, findCommand } from "../../../src/daemon/cli/kit/command-tree.ts";
+import { KNOWN_COMMANDS, KNOWN_OPTIONS, NOUNS } from "../../../src/cli/mistakes/known-mistakes.ts";
+import { listChildren, suggestCommands } from "../../../src/cli/mistakes/suggestions.ts";
+import { commandPath, findChild, findCommand } from "../../../src/cli/kit/command-tree.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { addLocal, findLeaves, parse, type Leaf } from "./cli-commands.ts";
 

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { CliIo } from "../../../src/client/api/io.ts";
-import { runCli } from "../../../src/daemon/cli/run.ts";
+import { runCli } from "../../../src/cli/run.ts";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { AppError, type CreateFromImageRequest } from "../../../src/domain/index.ts";
 import { aJob, aReplica, aTemplate } from "../../support/fake-http-service.ts";

@@ -6,11 +6,8 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { cubeOutput } from "../../../src/daemon/cli/cubemastercli/output.ts";
-import {
-  translateLegacyArgs,
-  takeAddress,
-} from "../../../src/daemon/cli/cubemastercli/arguments.ts";
+import { cubeOutput } from "../../../src/cli/cubemastercli/output.ts";
+import { translateLegacyArgs, takeAddress } from "../../../src/cli/cubemastercli/arguments.ts";
 import type { CliIo } from "../../../src/client/api/io.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";

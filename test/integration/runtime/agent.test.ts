@@ -10,18 +10,18 @@ import type { Duplex } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../../src/system/random.ts";
 import { freeBuffer } from "../../../src/system/free-buffer.ts";
-import { REQUEST, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
+import { REQUEST, texts, type Part } from "../../../src/runtime/agent/frames.ts";
 import {
   AgentConnection,
   type AgentConnectionDeps,
   IS_MAIN,
-} from "../../../src/daemon/runtime/agent/agent-connection.ts";
-import type { GuestStream } from "../../../src/daemon/runtime/agent/guest-stream.ts";
-import { AgentClient } from "../../../src/daemon/runtime/agent/agent-client.ts";
-import { CommandLog } from "../../../src/daemon/runtime/agent/command-log.ts";
-import { flushLog } from "../../../src/daemon/runtime/agent/log-flush.ts";
+} from "../../../src/runtime/agent/agent-connection.ts";
+import type { GuestStream } from "../../../src/runtime/agent/guest-stream.ts";
+import { AgentClient } from "../../../src/runtime/agent/agent-client.ts";
+import { CommandLog } from "../../../src/runtime/agent/command-log.ts";
+import { flushLog } from "../../../src/runtime/agent/log-flush.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { waitFor } from "../../support/storage.ts";

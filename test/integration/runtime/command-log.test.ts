@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { LogReader } from "../../../src/daemon/http/v1/log-reader.ts";
-import { CommandLog } from "../../../src/daemon/runtime/agent/command-log.ts";
-import { readCommandLog, readLogPage } from "../../../src/daemon/runtime/agent/log-files.ts";
+import { CommandLog } from "../../../src/runtime/agent/command-log.ts";
+import { readCommandLog, readLogPage } from "../../../src/runtime/agent/log-files.ts";
 import type { LogOrigin, LogSegment } from "../../../src/domain/index.ts";
 import { writeFile } from "node:fs/promises";
 

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { hasLegacyDevices } from "../../../src/daemon/runtime/qemu/legacy-devices.ts";
+import { hasLegacyDevices } from "../../../src/runtime/qemu/legacy-devices.ts";
 import { webGuest } from "../../support/guest.ts";
 import { readDevices } from "../../support/vm-devices.ts";
 import { bootGuests, shell } from "./guests.ts";

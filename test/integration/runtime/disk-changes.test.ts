@@ -3,11 +3,8 @@ import { execFileSync } from "node:child_process";
 import { linkSync, mkdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import {
-  answerQuery,
-  readFilePackages,
-} from "../../../src/daemon/images/packages/file-packages.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
+import { answerQuery, readFilePackages } from "../../../src/images/packages/file-packages.ts";
 import { wholeFilePath, type DriverSnapshot } from "../../../src/domain/index.ts";
 import { applyChanges, type AppliedChanges } from "../../../src/formats/packs/apply-changes.ts";
 import { compactManifest } from "../../../src/formats/packs/compact-manifest.ts";

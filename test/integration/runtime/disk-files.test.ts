@@ -13,21 +13,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { BINARIES } from "../../../scripts/lib/native.mjs";
-import {
-  listLayers,
-  measureFiles,
-  readDisk,
-} from "../../../src/daemon/runtime/disk/disk-folder.ts";
+import { listLayers, measureFiles, readDisk } from "../../../src/runtime/disk/disk-folder.ts";
 import {
   flattenInPlace,
   parseFlatLayer,
   writeFlatLayer,
-} from "../../../src/daemon/runtime/disk/disk-transfer.ts";
-import { layerName } from "../../../src/daemon/runtime/disk/layer-file.ts";
-import { commitMerge, prepareMerge } from "../../../src/daemon/runtime/disk/layer-merges.ts";
-import { CLUSTER, emptyOverlay, writeOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
-import { sealOverlay } from "../../../src/daemon/runtime/disk/seal-overlay.ts";
-import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
+} from "../../../src/runtime/disk/disk-transfer.ts";
+import { layerName } from "../../../src/runtime/disk/layer-file.ts";
+import { commitMerge, prepareMerge } from "../../../src/runtime/disk/layer-merges.ts";
+import { CLUSTER, emptyOverlay, writeOverlay } from "../../../src/runtime/disk/qcow2.ts";
+import { sealOverlay } from "../../../src/runtime/disk/seal-overlay.ts";
+import { volumeDisk } from "../../../src/runtime/disk/volume-images.ts";
 import { errorText, type StoredFile } from "../../../src/domain/index.ts";
 import { createDisks, damageText, diskIo, toQemuImage, writeToDisk } from "../../support/disks.ts";
 

@@ -2,16 +2,12 @@
 import { mkdirSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { beforeAll, beforeEach, describe, expect, test } from "vitest";
-import {
-  isOverlay,
-  readDisk,
-  type DiskLocation,
-} from "../../../src/daemon/runtime/disk/disk-folder.ts";
-import { toSealedPart } from "../../../src/daemon/runtime/disk/layered-disks.ts";
-import { measureUse } from "../../../src/daemon/runtime/disk/layer-use.ts";
-import { planMerge } from "../../../src/daemon/runtime/disk/merge-plan.ts";
-import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
-import { vmDisk } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { isOverlay, readDisk, type DiskLocation } from "../../../src/runtime/disk/disk-folder.ts";
+import { toSealedPart } from "../../../src/runtime/disk/layered-disks.ts";
+import { measureUse } from "../../../src/runtime/disk/layer-use.ts";
+import { planMerge } from "../../../src/runtime/disk/merge-plan.ts";
+import { volumeDisk } from "../../../src/runtime/disk/volume-images.ts";
+import { vmDisk } from "../../../src/runtime/vm/folders/vm-folder.ts";
 import { diskIo } from "../../support/disks.ts";
 import { failAtStep, interceptSteps, type Fault } from "../../support/step-faults.ts";
 import { shareGuests, shell } from "./guests.ts";

@@ -11,9 +11,9 @@ import {
 import { open } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { expect, test, vi } from "vitest";
-import { measureFiles } from "../../../src/daemon/runtime/disk/disk-folder.ts";
-import { readSalt } from "../../../src/daemon/runtime/disk/layer-file.ts";
-import { snapshotDisk } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { measureFiles } from "../../../src/runtime/disk/disk-folder.ts";
+import { readSalt } from "../../../src/runtime/disk/layer-file.ts";
+import { snapshotDisk } from "../../../src/runtime/vm/folders/vm-folder.ts";
 import { createDisks, damageText, listDiskFiles } from "../../support/disks.ts";
 import { shareGuests, shell } from "./guests.ts";
 import { scaled } from "../../support/time-scale.ts";

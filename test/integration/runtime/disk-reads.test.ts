@@ -4,11 +4,11 @@ import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from "
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { ReadAhead } from "../../../src/daemon/runtime/nbd/read-ahead.ts";
-import { ReadBuffers } from "../../../src/daemon/runtime/nbd/read-buffers.ts";
-import { RecordLocations } from "../../../src/daemon/runtime/nbd/record-locations.ts";
-import { ServedImage } from "../../../src/daemon/runtime/nbd/served-image.ts";
-import { StoredChunks } from "../../../src/daemon/runtime/nbd/stored-chunks.ts";
+import { ReadAhead } from "../../../src/runtime/nbd/read-ahead.ts";
+import { ReadBuffers } from "../../../src/runtime/nbd/read-buffers.ts";
+import { RecordLocations } from "../../../src/runtime/nbd/record-locations.ts";
+import { ServedImage } from "../../../src/runtime/nbd/served-image.ts";
+import { StoredChunks } from "../../../src/runtime/nbd/stored-chunks.ts";
 import { CHUNK_SIZE_BYTES as CHUNK, chunkHash, packPath } from "../../../src/domain/index.ts";
 import { compactManifest } from "../../../src/formats/packs/compact-manifest.ts";
 import { encodeEntry } from "../../../src/formats/packs/entries.ts";

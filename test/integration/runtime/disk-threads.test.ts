@@ -8,10 +8,10 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { Worker } from "node:worker_threads";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
-import { readCompactManifest } from "../../../src/daemon/runtime/nbd/read-manifest.ts";
+import { readCompactManifest } from "../../../src/runtime/nbd/read-manifest.ts";
 import type { CompactManifest } from "../../../src/domain/core.ts";
-import { DISK_SOCKET, type FromServer } from "../../../src/daemon/runtime/nbd/messages.ts";
-import { ServingThreads } from "../../../src/daemon/runtime/nbd/serving-threads.ts";
+import { DISK_SOCKET, type FromServer } from "../../../src/runtime/nbd/messages.ts";
+import { ServingThreads } from "../../../src/runtime/nbd/serving-threads.ts";
 import {
   CHUNK_SIZE_BYTES as CHUNK,
   chunkHash,

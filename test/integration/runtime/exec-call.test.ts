@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
 import { realClock } from "../../../src/system/clock.ts";
-import { assertExecutable, Executable } from "../../../src/daemon/runtime/exec/call.ts";
-import { endLeftCall, keepCall } from "../../../src/daemon/runtime/exec/call-record.ts";
+import { assertExecutable, Executable } from "../../../src/runtime/exec/call.ts";
+import { endLeftCall, keepCall } from "../../../src/runtime/exec/call-record.ts";
 import { waitFor } from "../../support/daemon.ts";
 import { recordingLog } from "../../support/source-ports.ts";
 

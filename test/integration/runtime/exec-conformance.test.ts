@@ -1,6 +1,6 @@
 /** Conformance of exec drivers: the reference follows every rule, and each rule can be broken. */
 import { describe, expect, test } from "vitest";
-import { CHECKS } from "../../../src/daemon/runtime/exec/check/run.ts";
+import { CHECKS } from "../../../src/runtime/exec/check/run.ts";
 import { referenceDriver } from "../../support/exec-driver.ts";
 import { checkFolder, expectNoticed, faults, results } from "./exec-rules.ts";
 

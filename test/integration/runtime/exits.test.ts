@@ -3,8 +3,8 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { startTicks } from "../../../src/daemon/host/process-id.ts";
-import { toExitStatus } from "../../../src/daemon/runtime/vm/supervision/exits.ts";
+import { startTicks } from "../../../src/system/processes/process-id.ts";
+import { toExitStatus } from "../../../src/runtime/vm/supervision/exits.ts";
 import type { DriverExit } from "../../../src/domain/index.ts";
 import { shareGuests } from "./guests.ts";
 

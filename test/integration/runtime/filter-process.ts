@@ -10,11 +10,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { BINARIES, NETFILTER } from "../../../scripts/lib/native.mjs";
-import { FilterConnection } from "../../../src/daemon/runtime/network/filter-connection.ts";
-import {
-  formatGuestRules,
-  formatNodeRules,
-} from "../../../src/daemon/runtime/network/filter-rules.ts";
+import { FilterConnection } from "../../../src/runtime/network/filter-connection.ts";
+import { formatGuestRules, formatNodeRules } from "../../../src/runtime/network/filter-rules.ts";
 import { parseNetwork, type GuestNetwork, type NodeNetwork } from "../../../src/domain/index.ts";
 import { realClock } from "../../../src/system/clock.ts";
 

@@ -2,11 +2,11 @@
 import { createHash, randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { correctClock, measureClock } from "../../../src/daemon/runtime/agent/guest-clock.ts";
-import { connectAgent } from "../../../src/daemon/runtime/qemu/agent-channel.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import { AgentConnections } from "../../../src/daemon/runtime/vm/guests/agent-connections.ts";
+import { realRandom } from "../../../src/system/random.ts";
+import { correctClock, measureClock } from "../../../src/runtime/agent/guest-clock.ts";
+import { connectAgent } from "../../../src/runtime/qemu/agent-channel.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
+import { AgentConnections } from "../../../src/runtime/vm/guests/agent-connections.ts";
 import { webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";

@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { installGuestAssets } from "../../../src/daemon/runtime/guest/guest-assets.ts";
+import { installGuestAssets } from "../../../src/runtime/guest/guest-assets.ts";
 import { guestAssets, guestDir } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
 

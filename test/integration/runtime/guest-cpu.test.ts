@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { acceptsCpu, queryHostCpu } from "../../../src/daemon/runtime/qemu/host/host-cpu.ts";
+import { acceptsCpu, queryHostCpu } from "../../../src/runtime/qemu/host/host-cpu.ts";
 import type { Clock } from "../../../src/domain/index.ts";
 import { realClock } from "../../support/real-clock.ts";
 

@@ -19,13 +19,9 @@ import {
   kernelPackages,
   openPackages,
   unpackPackages,
-} from "../../../src/daemon/runtime/guest/distribution.ts";
-import { GUEST_MODULES } from "../../../src/daemon/runtime/guest/guest-init.ts";
-import {
-  findKernel,
-  listReleases,
-  readKernel,
-} from "../../../src/daemon/runtime/guest/guest-kernel.ts";
+} from "../../../src/runtime/guest/distribution.ts";
+import { GUEST_MODULES } from "../../../src/runtime/guest/guest-init.ts";
+import { findKernel, listReleases, readKernel } from "../../../src/runtime/guest/guest-kernel.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-kernels-"));
 const { APT_CONFIG } = process.env;

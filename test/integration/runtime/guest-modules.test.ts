@@ -8,7 +8,7 @@ import { afterAll, expect, test } from "vitest";
 import {
   collectOptionalModules,
   packOptionalModules,
-} from "../../../src/daemon/runtime/guest/guest-modules.ts";
+} from "../../../src/runtime/guest/guest-modules.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-modules-"));
 afterAll(() => rmSync(work, { recursive: true }));

@@ -3,11 +3,11 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished } from "vitest";
-import { linkOrCopy } from "../../../src/daemon/host/effects/file-copy.ts";
-import type { DiskServer } from "../../../src/daemon/runtime/nbd/disk-server.ts";
-import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
-import { findVms } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
-import { FLAT_DISK } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { linkOrCopy } from "../../../src/system/files/file-copy.ts";
+import type { DiskServer } from "../../../src/runtime/nbd/disk-server.ts";
+import { QEMU_FORMAT } from "../../../src/runtime/qemu/format.ts";
+import { findVms } from "../../../src/runtime/qemu/process/vm-process.ts";
+import { FLAT_DISK } from "../../../src/runtime/vm/folders/vm-folder.ts";
 import type {
   ContentStore,
   DriverSnapshot,

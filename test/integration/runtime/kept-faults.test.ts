@@ -2,8 +2,8 @@
 import { existsSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
+import { VM_FILES } from "../../../src/runtime/qemu/command.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
 import type { DriverSandbox, RuntimeDriver } from "../../../src/domain/index.ts";
 import { fetchState, openDriver } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";

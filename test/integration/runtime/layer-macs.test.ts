@@ -6,19 +6,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { BINARIES } from "../../../scripts/lib/native.mjs";
-import { listLayers, readDisk } from "../../../src/daemon/runtime/disk/disk-folder.ts";
-import { LayerMacs } from "../../../src/daemon/runtime/disk/layer-macs.ts";
-import {
-  commitMerge,
-  listTrims,
-  prepareMerge,
-} from "../../../src/daemon/runtime/disk/layer-merges.ts";
-import { LayeredDisks } from "../../../src/daemon/runtime/disk/layered-disks.ts";
-import { readLayerVersion, readMacHeader } from "../../../src/daemon/runtime/disk/mac-file.ts";
-import { CLUSTER } from "../../../src/daemon/runtime/disk/qcow2.ts";
-import { trimLayer } from "../../../src/daemon/runtime/disk/trim-layer.ts";
-import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
-import { WorkQueues } from "../../../src/daemon/work/work-queues.ts";
+import { listLayers, readDisk } from "../../../src/runtime/disk/disk-folder.ts";
+import { LayerMacs } from "../../../src/runtime/disk/layer-macs.ts";
+import { commitMerge, listTrims, prepareMerge } from "../../../src/runtime/disk/layer-merges.ts";
+import { LayeredDisks } from "../../../src/runtime/disk/layered-disks.ts";
+import { readLayerVersion, readMacHeader } from "../../../src/runtime/disk/mac-file.ts";
+import { CLUSTER } from "../../../src/runtime/disk/qcow2.ts";
+import { trimLayer } from "../../../src/runtime/disk/trim-layer.ts";
+import { volumeDisk } from "../../../src/runtime/disk/volume-images.ts";
+import { WorkQueues } from "../../../src/system/work/work-queues.ts";
 import { realClock as clock } from "../../../src/system/clock.ts";
 import { createDisks, diskIo, toQemuImage, writeToDisk } from "../../support/disks.ts";
 import { recordedLog } from "../../support/storage.ts";

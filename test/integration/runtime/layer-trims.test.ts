@@ -12,17 +12,13 @@ import {
   listLayers,
   measureFiles,
   readDisk,
-} from "../../../src/daemon/runtime/disk/disk-folder.ts";
-import {
-  commitMerge,
-  listTrims,
-  prepareMerge,
-} from "../../../src/daemon/runtime/disk/layer-merges.ts";
-import { mergeToLayer } from "../../../src/daemon/runtime/disk/merge-files.ts";
-import { MergeSpace, ignoreRefusal } from "../../../src/daemon/runtime/disk/merge-space.ts";
-import { CLUSTER } from "../../../src/daemon/runtime/disk/qcow2.ts";
-import { trimLayer } from "../../../src/daemon/runtime/disk/trim-layer.ts";
-import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
+} from "../../../src/runtime/disk/disk-folder.ts";
+import { commitMerge, listTrims, prepareMerge } from "../../../src/runtime/disk/layer-merges.ts";
+import { mergeToLayer } from "../../../src/runtime/disk/merge-files.ts";
+import { MergeSpace, ignoreRefusal } from "../../../src/runtime/disk/merge-space.ts";
+import { CLUSTER } from "../../../src/runtime/disk/qcow2.ts";
+import { trimLayer } from "../../../src/runtime/disk/trim-layer.ts";
+import { volumeDisk } from "../../../src/runtime/disk/volume-images.ts";
 import { createDisks, diskIo, toQemuImage, writeToDisk } from "../../support/disks.ts";
 import { SmallDisk } from "../../support/small-disk.ts";
 import { failAtStep, interceptSteps, type Fault } from "../../support/step-faults.ts";

@@ -3,7 +3,7 @@ import { constants, readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { realClock } from "../../../src/system/clock.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
 import { listDiskFiles } from "../../support/disks.ts";
 import { fetchGuest, webGuest } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, readdirSync, rmSync, statSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { emptyOverlay } from "../../../src/daemon/runtime/disk/qcow2.ts";
+import { emptyOverlay } from "../../../src/runtime/disk/qcow2.ts";
 import type { DriverSnapshot } from "../../../src/domain/index.ts";
 import { listDiskFiles, toQemuImage } from "../../support/disks.ts";
 import { fetchGuest, fetchState } from "../../support/guest.ts";

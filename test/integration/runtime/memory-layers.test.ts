@@ -2,10 +2,10 @@
 import * as fs from "node:fs";
 import { basename, join } from "node:path";
 import { expect, test } from "vitest";
-import { PAGE_BYTES, readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
-import { readDroppedPages } from "../../../src/daemon/runtime/qemu/memory/layer-plan.ts";
-import { readMaps } from "../../../src/daemon/runtime/qemu/process/process-maps.ts";
-import { backingFile } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { PAGE_BYTES, readSavedMemory } from "../../../src/runtime/memory/saved-memory.ts";
+import { readDroppedPages } from "../../../src/runtime/qemu/memory/layer-plan.ts";
+import { readMaps } from "../../../src/runtime/qemu/process/process-maps.ts";
+import { backingFile } from "../../../src/runtime/vm/folders/vm-folder.ts";
 import { errorText } from "../../../src/domain/index.ts";
 import { buildExecutable } from "../../support/build.ts";
 import { runCli } from "../../support/daemon.ts";

@@ -3,8 +3,8 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { adviseOnBusybox, adviseOnQemu } from "../../../src/daemon/host/package-advice.ts";
-import { findQemu } from "../../../src/daemon/runtime/qemu/host/host.ts";
+import { adviseOnBusybox, adviseOnQemu } from "../../../src/system/package-advice.ts";
+import { findQemu } from "../../../src/runtime/qemu/host/host.ts";
 import { type NodeFact, driverAttention, driverFinding } from "../../../src/domain/index.ts";
 import { REDUCED_QEMU, WITHOUT_QEMU_PACKAGE } from "../../support/distributions.ts";
 

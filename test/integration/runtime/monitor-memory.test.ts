@@ -3,17 +3,14 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { inBatches } from "../../../src/daemon/runtime/memory/page-reader.ts";
-import { PAGE_BYTES, readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
-import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import {
-  ProcessMemory,
-  type MemoryReader,
-} from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
-import { MonitorMemory } from "../../../src/daemon/runtime/qemu/memory/monitor-memory.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import { WrittenPages } from "../../../src/daemon/runtime/qemu/memory/written-pages.ts";
-import { backingFile } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { inBatches } from "../../../src/runtime/memory/page-reader.ts";
+import { PAGE_BYTES, readSavedMemory } from "../../../src/runtime/memory/saved-memory.ts";
+import { VM_FILES } from "../../../src/runtime/qemu/command.ts";
+import { ProcessMemory, type MemoryReader } from "../../../src/runtime/qemu/memory/guest-memory.ts";
+import { MonitorMemory } from "../../../src/runtime/qemu/memory/monitor-memory.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
+import { WrittenPages } from "../../../src/runtime/qemu/memory/written-pages.ts";
+import { backingFile } from "../../../src/runtime/vm/folders/vm-folder.ts";
 import { fetchGuest, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
+import { volumeDisk } from "../../../src/runtime/disk/volume-images.ts";
 import type { DriverSandbox, DriverVolume } from "../../../src/domain/index.ts";
 import { type Guests, shell } from "./guests.ts";
 

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createSocket } from "node:dgram";
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { formatGuestRules } from "../../../src/daemon/runtime/network/filter-rules.ts";
+import { formatGuestRules } from "../../../src/runtime/network/filter-rules.ts";
 import {
   FALLBACK_ADDRESS,
   type GuestNetwork,

@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs";
 import { readdir, readlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { DiskServer, SERVER_NAME } from "../../../src/daemon/runtime/nbd/disk-server.ts";
-import { findProcesses } from "../../../src/daemon/host/process-id.ts";
+import { DiskServer, SERVER_NAME } from "../../../src/runtime/nbd/disk-server.ts";
+import { findProcesses } from "../../../src/system/processes/process-id.ts";
 import type { ArtifactRecord } from "../../../src/domain/index.ts";
 import { buildExecutable } from "../../support/build.ts";
 import { openChunkNode, type ChunkNode } from "../../support/chunks.ts";

@@ -6,11 +6,11 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { endProcess } from "../../../src/daemon/host/process-id.ts";
-import { VM_FDS, VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { passConnection, passFile } from "../../../src/daemon/runtime/qemu/process/pass-file.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
+import { endProcess } from "../../../src/system/processes/process-id.ts";
+import { VM_FDS, VM_FILES } from "../../../src/runtime/qemu/command.ts";
+import { passConnection, passFile } from "../../../src/runtime/qemu/process/pass-file.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
+import { spawnVm } from "../../../src/runtime/qemu/process/vm-process.ts";
 import { realClock } from "../../support/real-clock.ts";
 
 const QEMU = process.arch === "arm64" ? "qemu-system-aarch64" : "qemu-system-x86_64";

@@ -1,8 +1,8 @@
 /** Looks at the saved memory of real guests. */
 import { statSync } from "node:fs";
 import { join } from "node:path";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
-import { readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
+import { readSavedMemory } from "../../../src/runtime/memory/saved-memory.ts";
 import type { Guests } from "./guests.ts";
 
 export const MIB = 1_048_576;

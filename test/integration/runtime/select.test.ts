@@ -16,10 +16,7 @@ import {
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import {
-  installGuestAssets,
-  readGuestAssets,
-} from "../../../src/daemon/runtime/guest/guest-assets.ts";
+import { installGuestAssets, readGuestAssets } from "../../../src/runtime/guest/guest-assets.ts";
 import { guestAssets, guestDir, openDriver, webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
 

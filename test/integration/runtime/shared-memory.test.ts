@@ -6,27 +6,27 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Duplex } from "node:stream";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { realClock } from "../../../src/system/clock.ts";
-import { writeLayer } from "../../../src/daemon/runtime/memory/layer-writer.ts";
-import { DigestCache } from "../../../src/daemon/runtime/memory/digest-cache.ts";
-import { MemoryDigests } from "../../../src/daemon/runtime/memory/memory-digests.ts";
+import { writeLayer } from "../../../src/runtime/memory/layer-writer.ts";
+import { DigestCache } from "../../../src/runtime/memory/digest-cache.ts";
+import { MemoryDigests } from "../../../src/runtime/memory/memory-digests.ts";
 import {
   PAGE_BYTES,
   readSavedMemory,
   type SavedMemory,
-} from "../../../src/daemon/runtime/memory/saved-memory.ts";
-import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { ProcessMemory } from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
+} from "../../../src/runtime/memory/saved-memory.ts";
+import { VM_FILES } from "../../../src/runtime/qemu/command.ts";
+import { ProcessMemory } from "../../../src/runtime/qemu/memory/guest-memory.ts";
 import {
   assertLayerMapped,
   readDroppedPages,
   writePlan,
-} from "../../../src/daemon/runtime/qemu/memory/layer-plan.ts";
-import { assertReadOnly } from "../../../src/daemon/runtime/qemu/process/shared-files.ts";
-import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
-import { WrittenPages } from "../../../src/daemon/runtime/qemu/memory/written-pages.ts";
-import { endProcess } from "../../../src/daemon/host/process-id.ts";
+} from "../../../src/runtime/qemu/memory/layer-plan.ts";
+import { assertReadOnly } from "../../../src/runtime/qemu/process/shared-files.ts";
+import { spawnVm } from "../../../src/runtime/qemu/process/vm-process.ts";
+import { WrittenPages } from "../../../src/runtime/qemu/memory/written-pages.ts";
+import { endProcess } from "../../../src/system/processes/process-id.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-shared-"));
 const PROBE = join(root, "qemu/bin/probe");

@@ -12,8 +12,8 @@ import {
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { realClock } from "../../../src/system/clock.ts";
-import { removeForwards } from "../../../src/daemon/runtime/qemu/network/forwards.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
+import { removeForwards } from "../../../src/runtime/qemu/network/forwards.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
 import type { SnapshotExport } from "../../../src/domain/index.ts";
 import { fetchState, openDriver } from "../../support/guest.ts";
 import { startTypeScript } from "../../support/ts-process.ts";

@@ -12,14 +12,11 @@ import { createInterface } from "node:readline";
 import type { Duplex } from "node:stream";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { SOURCES } from "../../../scripts/lib/native.mjs";
-import { endProcess } from "../../../src/daemon/host/process-id.ts";
-import { FilterConnection } from "../../../src/daemon/runtime/network/filter-connection.ts";
-import {
-  formatGuestRules,
-  formatNodeRules,
-} from "../../../src/daemon/runtime/network/filter-rules.ts";
-import { CONTROL_SOCKET, withFilter } from "../../../src/daemon/runtime/qemu/network/network.ts";
-import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
+import { endProcess } from "../../../src/system/processes/process-id.ts";
+import { FilterConnection } from "../../../src/runtime/network/filter-connection.ts";
+import { formatGuestRules, formatNodeRules } from "../../../src/runtime/network/filter-rules.ts";
+import { CONTROL_SOCKET, withFilter } from "../../../src/runtime/qemu/network/network.ts";
+import { spawnVm } from "../../../src/runtime/qemu/process/vm-process.ts";
 import { realClock } from "../../../src/system/clock.ts";
 import { call, compileProbe, controlProbe } from "../../support/probe.ts";
 

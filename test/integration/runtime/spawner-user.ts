@@ -3,7 +3,7 @@
  * `idle` nothing keeps this process alive; a worker is terminated by SIGUSR2.
  */
 import { Worker, isMainThread, workerData } from "node:worker_threads";
-import { spawnDetached } from "../../../src/daemon/runtime/qemu/process/spawner.ts";
+import { spawnDetached } from "../../../src/runtime/qemu/process/spawner.ts";
 
 async function startSleep(cwd: string): Promise<void> {
   const request = { program: "/bin/sleep", args: ["600"], cwd, env: {}, descriptors: [] };

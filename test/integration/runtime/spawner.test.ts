@@ -6,14 +6,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
-import { endProcess, isAlive, startTicks } from "../../../src/daemon/host/process-id.ts";
+import { endProcess, isAlive, startTicks } from "../../../src/system/processes/process-id.ts";
 import {
   SpawnerProcess,
   type Child,
   type SpawnRequest,
-} from "../../../src/daemon/runtime/qemu/process/spawner-process.ts";
-import { startSpawner as startProgram } from "../../../src/daemon/runtime/qemu/process/spawner-start.ts";
-import { spawnDetached } from "../../../src/daemon/runtime/qemu/process/spawner.ts";
+} from "../../../src/runtime/qemu/process/spawner-process.ts";
+import { startSpawner as startProgram } from "../../../src/runtime/qemu/process/spawner-start.ts";
+import { spawnDetached } from "../../../src/runtime/qemu/process/spawner.ts";
 import type { Clock } from "../../../src/domain/index.ts";
 import { underTest } from "../../support/native.ts";
 import { realClock } from "../../support/real-clock.ts";

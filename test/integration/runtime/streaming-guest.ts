@@ -1,11 +1,11 @@
 /** A guest that writes output without end. Tests must restore the mocks that this installs. */
 import { join } from "node:path";
 import { expect, onTestFinished, vi } from "vitest";
-import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { ProcessMemory } from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
-import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import { OwnQemuVm } from "../../../src/daemon/runtime/qemu/vm.ts";
-import { ProgramHold } from "../../../src/daemon/runtime/vm/guests/program-hold.ts";
+import { VM_FILES } from "../../../src/runtime/qemu/command.ts";
+import { ProcessMemory } from "../../../src/runtime/qemu/memory/guest-memory.ts";
+import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
+import { OwnQemuVm } from "../../../src/runtime/qemu/vm.ts";
+import { ProgramHold } from "../../../src/runtime/vm/guests/program-hold.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { shell, type Guests } from "./guests.ts";
 

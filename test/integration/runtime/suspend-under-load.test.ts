@@ -2,11 +2,11 @@
 import { createHash } from "node:crypto";
 import { connect } from "node:net";
 import { afterEach, expect, onTestFinished, test, vi } from "vitest";
-import { PAGE_BYTES, readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
-import { ProcessMemory } from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
-import { suspendGuest } from "../../../src/daemon/runtime/qemu/suspend.ts";
-import { WrittenPages } from "../../../src/daemon/runtime/qemu/memory/written-pages.ts";
-import { backingFile } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { PAGE_BYTES, readSavedMemory } from "../../../src/runtime/memory/saved-memory.ts";
+import { ProcessMemory } from "../../../src/runtime/qemu/memory/guest-memory.ts";
+import { suspendGuest } from "../../../src/runtime/qemu/suspend.ts";
+import { WrittenPages } from "../../../src/runtime/qemu/memory/written-pages.ts";
+import { backingFile } from "../../../src/runtime/vm/folders/vm-folder.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { shareGuests, shell } from "./guests.ts";
 import { fork, resume } from "./saved-guests.ts";

@@ -4,9 +4,9 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync }
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, test } from "vitest";
-import { FILE_TYPE, makeCpio } from "../../../src/daemon/runtime/guest/cpio.ts";
-import { agentProgram } from "../../../src/daemon/runtime/guest/guest-agent.ts";
-import { isStatic } from "../../../src/daemon/runtime/guest/guest-assets.ts";
+import { FILE_TYPE, makeCpio } from "../../../src/runtime/guest/cpio.ts";
+import { agentProgram } from "../../../src/runtime/guest/guest-agent.ts";
+import { isStatic } from "../../../src/runtime/guest/guest-assets.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-tools-"));
 afterAll(() => rmSync(work, { recursive: true }));

@@ -2,9 +2,9 @@
 import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { readDisk } from "../../../src/daemon/runtime/disk/disk-folder.ts";
-import { readSuperblock } from "../../../src/daemon/runtime/disk/superblock.ts";
-import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
+import { readDisk } from "../../../src/runtime/disk/disk-folder.ts";
+import { readSuperblock } from "../../../src/runtime/disk/superblock.ts";
+import { volumeDisk } from "../../../src/runtime/disk/volume-images.ts";
 import type { DriverVolume, ProcessOutput } from "../../../src/domain/index.ts";
 import { diskIo } from "../../support/disks.ts";
 import { webGuest } from "../../support/guest.ts";

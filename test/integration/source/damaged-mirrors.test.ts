@@ -1,8 +1,8 @@
 /** Converts images of which mirrors send damaged parts. */
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
-import { createRootfsBuilder } from "../../../src/daemon/images/rootfs-builder.ts";
-import { createImageSource } from "../../../src/daemon/images/source/source.ts";
+import { createRootfsBuilder } from "../../../src/images/rootfs-builder.ts";
+import { createImageSource } from "../../../src/images/source/source.ts";
 import { parseRegistryMirror } from "../../../src/domain/index.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../../support/fake-registry.ts";
 import { randomLayer } from "../../support/image-family.ts";

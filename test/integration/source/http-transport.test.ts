@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { describe, expect, it, onTestFinished } from "vitest";
-import { httpTransport } from "../../../src/daemon/images/source/http-transport.ts";
+import { httpTransport } from "../../../src/images/source/http-transport.ts";
 
 const NEVER = { connectMs: 600_000, headersMs: 600_000, idleMs: 600_000 };
 const head = (length: number) => `HTTP/1.1 200 OK\r\ncontent-length: ${length}\r\n\r\n`;

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { createImageSource } from "../../../src/daemon/images/source/source.ts";
+import { createImageSource } from "../../../src/images/source/source.ts";
 import type { Descriptor } from "../../support/oci-image.ts";
 import {
   assembleOciLayout,

@@ -1,7 +1,7 @@
 /** Logins of docker, podman and credential helpers, against a registry that wants one. */
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
-import type { SourceOptions } from "../../../src/daemon/images/source/source.ts";
+import type { SourceOptions } from "../../../src/images/source/source.ts";
 import { putImage, startFakeRegistry } from "../../support/fake-registry.ts";
 import type { FakeRegistry } from "../../support/fake-registry.ts";
 import { Pulls } from "../../support/pulls.ts";

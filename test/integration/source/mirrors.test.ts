@@ -4,7 +4,7 @@ import { buffer } from "node:stream/consumers";
 import { gunzipSync } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { loadConfig } from "../../../src/daemon/host/config.ts";
-import { createImageSource } from "../../../src/daemon/images/source/source.ts";
+import { createImageSource } from "../../../src/images/source/source.ts";
 import { sourceOptions } from "../../../src/daemon/start/secrets.ts";
 import { parseRegistryMirror, type ImageSource } from "../../../src/domain/index.ts";
 import {

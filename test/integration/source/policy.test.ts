@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { imagePolicy, type PolicyConfig } from "../../../src/domain/index.ts";
 import { loadConfig } from "../../../src/daemon/host/config.ts";
-import { readPublicKeys } from "../../../src/daemon/host/public-keys.ts";
+import { readPublicKeys } from "../../../src/system/public-keys.ts";
 import {
   makeKeys,
   createReferrers,

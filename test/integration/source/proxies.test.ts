@@ -6,8 +6,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Platform } from "../../../src/domain/index.ts";
-import { readProxies } from "../../../src/daemon/host/outgoing/proxies.ts";
-import { createImageSource } from "../../../src/daemon/images/source/source.ts";
+import { readProxies } from "../../../src/system/outgoing/proxies.ts";
+import { createImageSource } from "../../../src/images/source/source.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../../support/fake-registry.ts";
 import { fakeClock, recordingLog, steadyRandom } from "../../support/source-ports.ts";
 

@@ -1,6 +1,6 @@
 /** Registries that respond with 429, on a clock that skips the pauses. */
 import { afterEach, beforeEach, expect, it } from "vitest";
-import { createImageSource } from "../../../src/daemon/images/source/source.ts";
+import { createImageSource } from "../../../src/images/source/source.ts";
 import type { ImageSource, RegistryWait } from "../../../src/domain/index.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../../support/fake-registry.ts";
 import { Pulls } from "../../support/pulls.ts";

@@ -8,7 +8,7 @@ import { gunzipSync, gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { ImageSource, RegistryCredentials } from "../../../src/domain/index.ts";
 import { verifyBytes } from "../../../src/formats/oci/digest.ts";
-import { createImageSource } from "../../../src/daemon/images/source/source.ts";
+import { createImageSource } from "../../../src/images/source/source.ts";
 import { assembleOciLayout, makeTar, writeImage, writeIndex } from "../../support/oci-image.ts";
 import { startDockerRegistry } from "../../support/registry.ts";
 import type { DockerRegistry } from "../../support/registry.ts";

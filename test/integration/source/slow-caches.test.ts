@@ -2,7 +2,7 @@
 import { tmpdir } from "node:os";
 import { buffer } from "node:stream/consumers";
 import { expect, it, onTestFinished } from "vitest";
-import { createImageSource } from "../../../src/daemon/images/source/source.ts";
+import { createImageSource } from "../../../src/images/source/source.ts";
 import { parseRegistryMirror } from "../../../src/domain/index.ts";
 import { putImage, reply, startFakeRegistry } from "../../support/fake-registry.ts";
 import { fakeClock, recordingLog, steadyRandom } from "../../support/source-ports.ts";

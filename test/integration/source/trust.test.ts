@@ -1,8 +1,8 @@
 /** Certificates of registries: which are trusted, and in which forms files have them. */
 import { X509Certificate } from "node:crypto";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { trustPaths } from "../../../src/daemon/images/source/search-paths.ts";
-import { readCertificates } from "../../../src/daemon/host/certificates.ts";
+import { trustPaths } from "../../../src/images/source/search-paths.ts";
+import { readCertificates } from "../../../src/system/certificates.ts";
 import { makePair } from "../../support/certificates.ts";
 import { putImage, startFakeRegistry } from "../../support/fake-registry.ts";
 import type { FakeRegistry } from "../../support/fake-registry.ts";

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, it } from "vitest";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import {
   imageBytes,

@@ -27,7 +27,7 @@ for (const name of ["mkdir", "open", "rename", "rm", "unlink"]) killBefore(fs.pr
 for (const name of ["sync", "writeFile", "chmod"]) killBefore(handle, name);
 syncBuiltinESMExports();
 
-const { readManifest } = await import("../../../src/daemon/host/bulk/file-manifest.ts");
+const { readManifest } = await import("../../../src/system/bulk/file-manifest.ts");
 const { openArtifactStore } = await import("../../../src/storage/index.ts");
 const { imageBytes, createManifest, recordedLog, createSidecar, writeSparse } =
   await import("../../support/storage.ts");

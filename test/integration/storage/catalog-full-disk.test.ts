@@ -3,7 +3,7 @@ import { mkdir, open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, it } from "vitest";
 import type { CatalogHealth } from "../../../src/domain/index.ts";
-import { makeFolders } from "../../../src/storage/durable.ts";
+import { makeFolders } from "../../../src/system/durable.ts";
 import { openCatalog } from "../../../src/storage/index.ts";
 import {
   realClock,

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { expect, it } from "vitest";
 import { Uploads } from "../../../src/daemon/control/builds/uploads.ts";
-import { CommandLog } from "../../../src/daemon/runtime/agent/command-log.ts";
+import { CommandLog } from "../../../src/runtime/agent/command-log.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { realClock, recordedLog, withFolder } from "../../support/storage.ts";
 

@@ -2,7 +2,7 @@
 import { readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { expect, it, vi } from "vitest";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import {
   imageBytes,

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { mkdir, readdir, rename, rm, stat, symlink, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import {
   imageBytes,

@@ -1,6 +1,6 @@
 /** Writes chunks of a partial artifact in order, and prints which ones a checkpoint has saved. */
 import { join } from "node:path";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import { imageBytes, createManifest, recordedLog, createSidecar } from "../../support/storage.ts";

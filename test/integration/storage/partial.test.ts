@@ -1,7 +1,7 @@
 import { mkdir, readFile, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { readManifest } from "../../../src/system/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import { startTypeScript } from "../../support/ts-process.ts";

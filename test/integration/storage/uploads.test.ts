@@ -9,7 +9,7 @@ import {
   type ClusterUploadDeps,
 } from "../../../src/daemon/control/builds/upload-rpc.ts";
 import { UPLOAD_KEPT_MS, Uploads } from "../../../src/daemon/control/builds/uploads.ts";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../../src/system/random.ts";
 import { recordedLog } from "../../support/storage.ts";
 import { realClock } from "../../support/real-clock.ts";
 

@@ -6,7 +6,7 @@
 import { basename, dirname, extname } from "node:path";
 import { Volumes } from "../../../src/daemon/control/volumes/volume-store.ts";
 import { loadConfig, type Config } from "../../../src/daemon/host/config.ts";
-import { createBulk } from "../../../src/daemon/host/bulk/bulk.ts";
+import { createBulk } from "../../../src/system/bulk/bulk.ts";
 import type { Metrics } from "../../../src/daemon/host/metrics.ts";
 import {
   DIRECTORIES,

@@ -1,5 +1,5 @@
 /** The driver's part in moves, and the files of checkpoints, over a simulated host. */
-import { hashChunks, withDigest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { hashChunks, withDigest } from "../../../src/system/bulk/file-manifest.ts";
 import {
   AppError,
   type CheckpointFiles,

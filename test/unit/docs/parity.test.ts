@@ -6,9 +6,9 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { expect, test } from "vitest";
-import { registerDaemon } from "../../../src/daemon/cli/host/daemon.ts";
+import { registerDaemon } from "../../../src/cli/host/daemon.ts";
 import type { CliIo } from "../../../src/client/api/io.ts";
-import { runCli } from "../../../src/daemon/cli/run.ts";
+import { runCli } from "../../../src/cli/run.ts";
 import { ROUTES } from "../../../src/daemon/http/v1/all.ts";
 import { ERRORS } from "../../../src/domain/base/errors.ts";
 import {

@@ -3,12 +3,12 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Command } from "commander";
 import { expect, test } from "vitest";
-import { httpRuleOption } from "../../../src/daemon/cli/sandboxes/sandbox-egress.ts";
+import { httpRuleOption } from "../../../src/cli/sandboxes/sandbox-egress.ts";
 import {
   type NetworkFlags,
   addNetworkFlags,
   toNetworkChange,
-} from "../../../src/daemon/cli/sandboxes/sandbox-network.ts";
+} from "../../../src/cli/sandboxes/sandbox-network.ts";
 import { loadConfig } from "../../../src/daemon/host/config.ts";
 import { createAddressCheck } from "../../../src/daemon/proxy/address-rules.ts";
 import { findRule } from "../../../src/daemon/proxy/http-rules.ts";

@@ -5,7 +5,7 @@ import { AppError, lineage } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";
 import { deletionPlan, readSnapshotQuery, buildTrees } from "../../../src/ui/models/snapshots.ts";
 import { realClock } from "../../../src/system/clock.ts";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../../src/system/random.ts";
 import { aRef, withMethods } from "../../support/fake-http-service.ts";
 import { aSnapshot, fakeSnapshotReads } from "../../support/fake-snapshots.ts";
 import { openForm } from "../../support/ui-form.ts";

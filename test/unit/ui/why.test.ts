@@ -6,7 +6,7 @@ import { artifactWhy } from "../../../src/ui/fragments/why.ts";
 import { createUi } from "../../../src/ui/index.ts";
 import { nodeWhy, notReady } from "../../../src/ui/models/templates.ts";
 import { realClock } from "../../../src/system/clock.ts";
-import { realRandom } from "../../../src/daemon/host/effects/random.ts";
+import { realRandom } from "../../../src/system/random.ts";
 import { aTemplate, aTemplateWhy, aWhy, withMethods } from "../../support/fake-http-service.ts";
 import {
   createUiApp,

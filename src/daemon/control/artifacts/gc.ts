@@ -7,8 +7,8 @@
  */
 import { candidateOrder, gcStep, isMarked, takesAway } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RESYNC_MS, RETRY, type WorkQueue } from "../../work/work-queue.ts";
-import { stopAll } from "../../work/work-queues.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
+import { stopAll } from "../../../system/work/work-queues.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { GraceTimes } from "./grace-times.ts";
 

@@ -6,8 +6,8 @@
 import type { ArtifactStore, HashOptions } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
-import { stopAll } from "../../work/work-queues.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
+import { stopAll } from "../../../system/work/work-queues.ts";
 import type { Repairs } from "./repairs.ts";
 
 /** Bytes read per second: 1 % of a core, 28 GB per hour, hardly noticeable on a disk. */

@@ -14,7 +14,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { awaitRedo, type RedoDeps } from "../jobs/job-end.ts";
 import { listReplicas } from "../records/records.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 
 export type RebuilderDeps = RedoDeps & NodeDeps<"log" | "queues">;
 

@@ -6,7 +6,7 @@ import {
   type NodeFact,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { Entries } from "./entries.ts";
 import { itemKey, type BucketItem, type ItemSource } from "./items.ts";
 

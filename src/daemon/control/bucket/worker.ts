@@ -1,8 +1,8 @@
 /** Decides when this node lists the bucket, uploads, fetches lost snapshots and collects. */
 import { candidateOrder, type BucketFact, type NodeFact } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RESYNC_MS, RETRY, type WorkQueue } from "../../work/work-queue.ts";
-import { stopAll } from "../../work/work-queues.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
+import { stopAll } from "../../../system/work/work-queues.ts";
 import type { BucketFiles } from "./bucket-files.ts";
 import type { Collector } from "./collector.ts";
 import type { EncryptedBucket } from "./encrypted-bucket.ts";

@@ -12,7 +12,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { activeJobIds, type Records } from "../records/records.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { Uploads } from "./uploads.ts";
 
 const COPIES = 2;

@@ -26,7 +26,7 @@ import {
   uploadHash,
   suspendedUntilMs,
 } from "../../../domain/index.ts";
-import { removeDurably, syncFolder } from "../../../storage/durable.ts";
+import { removeDurably, syncFolder } from "../../../system/durable.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Quotas } from "../quotas/quotas.ts";

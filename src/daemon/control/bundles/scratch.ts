@@ -3,7 +3,7 @@
  */
 import { constants, open, rm, type FileHandle } from "node:fs/promises";
 import type { ArtifactStore, BundleFile, ChunkManifest } from "../../../domain/index.ts";
-import { writeExactly } from "../../../storage/durable.ts";
+import { writeExactly } from "../../../system/durable.ts";
 import type { FileSink } from "./read.ts";
 
 export interface StagedFile {

@@ -6,7 +6,7 @@ import { isAppError, type ArtifactRecord, type PackedArtifacts } from "../../../
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import { guestReserveBytes, type Space } from "../disk/space.ts";
-import { RESYNC_MS, RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 
 /** A VM that has found the file before the image was packed has opened the file by then. */
 const FILE_GRACE_MS = 15_000;

@@ -1,7 +1,7 @@
 /** Decides when the chunks of deleted images are collected. */
 import type { PackedArtifacts } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 
 /** Groups the changes of several pulls or deletions. */
 const SETTLE_MS = 2_000;

@@ -17,8 +17,8 @@ import {
   type StartReads,
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
-import { NOT_YET, RETRY, type WorkQueue } from "../../work/work-queue.ts";
-import { stopAll } from "../../work/work-queues.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
+import { stopAll } from "../../../system/work/work-queues.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
 import type { NodeChunkStore } from "./chunk-store.ts";

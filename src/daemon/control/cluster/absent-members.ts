@@ -2,7 +2,7 @@
 import { isAppError } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { NOT_YET, RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { MemberRemovals } from "./member-removals.ts";
 import type { NodeLosses } from "./node-losses.ts";
 

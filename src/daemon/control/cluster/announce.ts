@@ -1,7 +1,7 @@
 /** Notifies open pages and event streams of changes in the cluster or its transfers. */
 import type { Cluster } from "../../../gossip/index.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
-import { stopAll } from "../../work/work-queues.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
+import { stopAll } from "../../../system/work/work-queues.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** At most one event of a kind goes out per second. */

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import { AppError, isNoFile } from "../../../domain/index.ts";
 import { START_STANDALONE, type Salvage } from "../../../gossip/index.ts";
-import { removeDurably, replaceFile } from "../../../storage/durable.ts";
+import { removeDurably, replaceFile } from "../../../system/durable.ts";
 
 const schema = z.looseObject({
   format: z.literal(1),

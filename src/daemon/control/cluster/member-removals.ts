@@ -27,7 +27,7 @@ import type { Audit } from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { toExpiredEnd } from "../inventory/inventory.ts";
 import { isInSync } from "../records/agreement.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { LostWithNode, NodeLosses } from "./node-losses.ts";
 
 const ROW = "removal/";

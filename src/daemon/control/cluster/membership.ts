@@ -13,7 +13,7 @@ import {
   type LocalWrite,
   type Random,
 } from "../../../domain/index.ts";
-import { removeDurably } from "../../../storage/durable.ts";
+import { removeDurably } from "../../../system/durable.ts";
 import {
   START_STANDALONE,
   connectPeers,

@@ -8,7 +8,7 @@ import { isAppError, type Entry } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { noteKnownSnapshots } from "../snapshots/known-snapshots.ts";
-import { NOT_YET, RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { ClusterFileStore } from "./cluster-file.ts";
 import type { FormationState } from "./formation-state.ts";
 

@@ -13,7 +13,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { failSandboxJob, type SandboxJobDeps } from "../snapshots/sandbox-jobs.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import { activeJobIds } from "../records/records.ts";
 
 export interface RemovedNodesDeps extends SandboxJobDeps, NodeDeps<"log" | "queues"> {

@@ -14,7 +14,7 @@ import {
 import type { Cluster } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
-import { RESYNC_MS, RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 
 export interface ReturnedObjectDeps extends NodeDeps<"queues" | "members" | "records" | "facts"> {
   readonly cluster: Pick<Cluster, "registers">;

@@ -12,7 +12,7 @@ import {
   type TransferFile,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RESYNC_MS, RETRY, WorkQueue } from "../../work/work-queue.ts";
+import { RESYNC_MS, RETRY, WorkQueue } from "../../../system/work/work-queue.ts";
 
 const PREFIX = "kept-content/";
 const KEPT_MS = 60 * 60_000;

@@ -15,7 +15,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { ContentSources } from "../transfer/content-sources.ts";
 import type { TransferDeps } from "../transfer/deps.ts";
 import { FileFetcher } from "../transfer/fetch-file.ts";
-import { RETRY, WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, WorkQueue } from "../../../system/work/work-queue.ts";
 
 const MAX_NAMED_OWNERS = 10;
 

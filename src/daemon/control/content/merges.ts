@@ -13,7 +13,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import { withSpace, type Space } from "../disk/space.ts";
-import { NOT_YET, WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, WorkQueue } from "../../../system/work/work-queue.ts";
 
 /** The operation that has changed a disk often goes on, and should not wait for its lock. */
 const SETTLE_MS = 500;

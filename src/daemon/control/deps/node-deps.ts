@@ -17,7 +17,7 @@ import type { EventHub } from "../records/events.ts";
 import type { Leaderships } from "../records/leaderships.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Facts, Records } from "../records/records.ts";
-import type { WorkQueues } from "../../work/work-queues.ts";
+import type { WorkQueues } from "../../../system/work/work-queues.ts";
 import type { ProjectSuspensions } from "../records/project-suspensions.ts";
 
 export interface AllNodeDeps {

@@ -13,7 +13,7 @@ import {
   type WritingGuest,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import { QuotaExcess, type QuotaExcessDeps } from "./quota-excess.ts";
 import { guestReserveBytes } from "./space.ts";
 

@@ -8,7 +8,7 @@ import { lstatSync, renameSync } from "node:fs";
 import { lstat, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { errorText, KeyedLock, type Orphan } from "../../../domain/index.ts";
-import { makeFolders, syncFolder } from "../../../storage/durable.ts";
+import { makeFolders, syncFolder } from "../../../system/durable.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** One folder of the data folder, and how to recognise its known content. */

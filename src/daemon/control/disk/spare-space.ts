@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { open, rm, stat, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { KeyedLock, type Clock, type Log } from "../../../domain/index.ts";
-import { syncFolder } from "../../../storage/durable.ts";
+import { syncFolder } from "../../../system/durable.ts";
 import { commitDeletions } from "../../../system/file-systems.ts";
 import { trySystem } from "../../../system/system-calls.ts";
 

@@ -13,7 +13,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Liveness, Transport } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RESYNC_MS, type WorkQueue } from "../../work/work-queue.ts";
+import { RESYNC_MS, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { Inventory } from "./inventory.ts";
 
 /** Time for the node's last facts to arrive by way of other members, and for a false alarm to end. */

@@ -19,7 +19,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Facts } from "../records/records.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 
 /**
  * A leaky bucket of the changes that could wait. The node is busy above `busy`. The room above that

@@ -11,7 +11,7 @@ import {
   type InventoryItem,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 
 /** A deleted sandbox keeps its fact for this long, so that other nodes learn why it ended. */
 const DELETED_MS = 5_000;

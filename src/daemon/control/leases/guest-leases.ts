@@ -12,7 +12,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { Release } from "../sandboxes/temporary-guests.ts";
 
 export interface LeaseDeps extends NodeDeps<"clock" | "queues" | "hub" | "projectSuspensions"> {

@@ -8,7 +8,7 @@ import {
   type SandboxInfo,
   isPausedForSuspension,
 } from "../../../domain/index.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { ReleasedContainers } from "./released/released-containers.ts";

@@ -48,7 +48,7 @@ import {
   type StartStep,
   type Wanted,
 } from "../../../domain/index.ts";
-import { NOT_YET, type WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { GuestLeases } from "../leases/guest-leases.ts";
 import type { CopiedVolumes } from "../mounts/copied-volumes.ts";

@@ -1,6 +1,6 @@
 /** Runs the starts for which no caller waits, and shows their errors in the sandbox's row. */
 import { isAppError, type ErrorCode, type SandboxInfo } from "../../../domain/index.ts";
-import { NOT_YET } from "../../work/work-queue.ts";
+import { NOT_YET } from "../../../system/work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 

@@ -19,7 +19,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import {
   type Channel,
   MAX_SILENCE_MS,

@@ -8,7 +8,7 @@ import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { CleanupPlans, PlannedVolume } from "../volumes/cleanup-plans.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 
 export const volumeCleanupProtocol = defineProtocol({
   id: "volume-cleanup",

@@ -56,7 +56,8 @@ export function describeForks(
     if (copy === undefined) return [];
     return {
       ...copy,
-      ...pickFields(member, ["address", "interface"]),
+      address: member.address,
+      ...pickFields(member, ["interface"]),
       ...(member.links && {
         // A link may name its target by the id, which the target's copy lacks.
         links: member.links.map(({ name, alias }) => ({

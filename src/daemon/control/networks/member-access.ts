@@ -10,7 +10,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { LockedAccess } from "../sandboxes/operations/sandbox-network.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { PacketSwitch } from "./packet-switch.ts";
 
 export interface AccessDeps extends NodeDeps<"records" | "queues"> {

@@ -30,7 +30,7 @@ import { type RpcHandlers, defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { NOT_YET, WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, WorkQueue } from "../../../system/work/work-queue.ts";
 import { type AccessDeps, MemberAccess } from "./member-access.ts";
 import type { Membership } from "./network-index.ts";
 import { PacketSwitch } from "./packet-switch.ts";

@@ -24,7 +24,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { RETRY, WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, WorkQueue } from "../../../system/work/work-queue.ts";
 import { type MemberState, toGuestNetworks } from "./guest-networks.ts";
 import { NetworkIndex } from "./network-index.ts";
 import { PacketPipes } from "./packet-pipes.ts";

@@ -12,7 +12,7 @@ import {
   withoutOperations,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 
 /** The wait for the operation of another node. */
 const WAIT = { maxMs: 10 * 60_000, pollMs: 100 };

@@ -17,7 +17,7 @@ import {
   withSubnetVersion,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 
 export type CompatScanDeps = NodeDeps<"clock" | "log" | "queues" | "catalog" | "facts">;
 

@@ -26,7 +26,7 @@ import { hasSandboxes, isPinned } from "../artifacts/pulled-images.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { ledRecords, listReplicas, templateIds } from "../records/records.ts";
-import { NOT_YET, RESYNC_MS, type WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, RESYNC_MS, type WorkQueue } from "../../../system/work/work-queue.ts";
 import { HolderSights } from "./holder-sight.ts";
 
 export interface PlacementDeps extends NodeDeps<

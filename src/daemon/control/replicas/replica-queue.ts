@@ -1,6 +1,6 @@
 /** Carries out the plan for each replica, and aborts work that is no longer wanted. */
 import { AppError, wantedGeneration } from "../../../domain/index.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { ReplicaPlan } from "./replica-plan.ts";
 import type { ReplicaDeps } from "./deps.ts";
 import type { ReplicaNeeds } from "./replica-needs.ts";

@@ -20,7 +20,7 @@ import {
   type ResnapshotView,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { NOT_YET, type WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, type WorkQueue } from "../../../system/work/work-queue.ts";
 import { compatTraits } from "./matrix-totals.ts";
 import { trackTemplates } from "./template-results.ts";
 

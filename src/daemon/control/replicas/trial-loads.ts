@@ -4,7 +4,7 @@
  */
 import { errorText, isAppError, toQemuRelease, type RuntimeDriver } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { ReplicasWorker } from "./replicas.ts";
 
 export interface TrialLoadDeps extends NodeDeps<"catalog" | "facts" | "queues" | "log"> {

@@ -23,7 +23,7 @@ import {
   type Holding,
   type OwnedHolding,
 } from "../quotas/holdings.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { deleteSandbox } from "./operations/deletion.ts";
 import { measureDisks } from "./background/disk-sizes.ts";

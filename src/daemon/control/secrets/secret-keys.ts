@@ -14,7 +14,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import { WorkQueue } from "../../work/work-queue.ts";
+import { WorkQueue } from "../../../system/work/work-queue.ts";
 
 const CIPHER = "aes-256-gcm";
 const [NONCE_BYTES, TAG_BYTES] = [12, 16];

@@ -2,7 +2,7 @@
 import { planCopies, type TemplateRecord } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { HolderSights } from "../replicas/holder-sight.ts";
-import { RESYNC_MS, RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { RESYNC_MS, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import { toDeliveryState, type DeliveryDeps } from "./delivery-request.ts";
 import { ensureCopies } from "./snapshot-copies.ts";
 

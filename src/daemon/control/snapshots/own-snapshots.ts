@@ -11,7 +11,7 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { NOT_YET, RESYNC_MS, type WorkKind } from "../../work/work-queue.ts";
+import { NOT_YET, RESYNC_MS, type WorkKind } from "../../../system/work/work-queue.ts";
 import { readKnownSnapshots } from "./known-snapshots.ts";
 import { changeStatus } from "./sandbox-jobs.ts";
 import type { KeptSnapshot } from "../replicas/made-replicas.ts";

@@ -17,8 +17,8 @@ import {
 } from "../../../domain/index.ts";
 import type { Leadership } from "../../../gossip/index.ts";
 import { JobTimes } from "../jobs/job-record.ts";
-import { RESYNC_MS, type WorkQueue } from "../../work/work-queue.ts";
-import type { WorkQueues } from "../../work/work-queues.ts";
+import { RESYNC_MS, type WorkQueue } from "../../../system/work/work-queue.ts";
+import type { WorkQueues } from "../../../system/work/work-queues.ts";
 import { activeJobIds } from "../records/records.ts";
 import { endWith, isLeftToOthers } from "./job-capacity.ts";
 import { JobRun, cancelled, type BuildDeps } from "./job-run.ts";

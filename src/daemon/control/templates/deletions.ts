@@ -33,7 +33,7 @@ import type { Nodes } from "../records/nodes.ts";
 import { DELETE, UNCHANGED, templateIds } from "../records/records.ts";
 import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
-import type { WorkKind } from "../../work/work-queue.ts";
+import type { WorkKind } from "../../../system/work/work-queue.ts";
 import { endLateRecord } from "./late-records.ts";
 import { listLostTags } from "./lost-tags.ts";
 import { dropForgottenTags } from "./tags.ts";

@@ -15,7 +15,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { templateIds } from "../records/records.ts";
-import { NOT_YET, RETRY, type WorkKind } from "../../work/work-queue.ts";
+import { NOT_YET, RETRY, type WorkKind } from "../../../system/work/work-queue.ts";
 import { awaitRedo, type RedoDeps } from "../jobs/job-end.ts";
 
 export type LostImageDeps = RedoDeps & NodeDeps<"log" | "nodes">;

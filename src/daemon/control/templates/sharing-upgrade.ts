@@ -16,7 +16,7 @@ import {
   readPurpose,
   timestampNow,
 } from "../../../domain/index.ts";
-import { NOT_YET, RETRY, type WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { UNCHANGED } from "../records/records.ts";
 import { isUndecided, listRecordedUses } from "../records/template-uses.ts";

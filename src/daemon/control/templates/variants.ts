@@ -31,7 +31,7 @@ import { jobEnd } from "../jobs/job-end.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { listReplicas, templateIds } from "../records/records.ts";
-import { RESYNC_MS, RETRY, WorkQueue } from "../../work/work-queue.ts";
+import { RESYNC_MS, RETRY, WorkQueue } from "../../../system/work/work-queue.ts";
 import { listCandidates } from "./platforms.ts";
 import { type SourceAccess, type VariantSourceDeps, addVariantSource } from "./variant-source.ts";
 

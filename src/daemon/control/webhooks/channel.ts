@@ -1,6 +1,6 @@
 /** Joins one kind of outboxes with its recorder, and with a dispatcher for each webhook. */
 import { mapEvents, withoutWebhook, type Outbox } from "../../../domain/index.ts";
-import { stopAll } from "../../work/work-queues.ts";
+import { stopAll } from "../../../system/work/work-queues.ts";
 import { Dispatcher, type DispatcherDeps } from "./dispatcher.ts";
 import { inSlices } from "./retry.ts";
 import type { Outboxes } from "./ports.ts";

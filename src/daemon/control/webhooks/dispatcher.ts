@@ -17,8 +17,8 @@ import {
   type WebhookFailure,
   type WebhookProgress,
 } from "../../../domain/index.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
-import { stopAll } from "../../work/work-queues.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
+import { stopAll } from "../../../system/work/work-queues.ts";
 import type { History } from "./history.ts";
 import { signedPost } from "./message.ts";
 import { untilWritten } from "./retry.ts";

@@ -14,7 +14,7 @@ import {
   type Observation,
   type Outbox,
 } from "../../../domain/index.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { Drop, History } from "./history.ts";
 import { newEventId } from "./message.ts";
 import type { Outboxes, WebhookDeps } from "./ports.ts";

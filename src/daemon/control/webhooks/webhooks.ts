@@ -10,7 +10,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Liveness } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import { Channel } from "./channel.ts";
 import { History } from "./history.ts";
 import { openLocalOutboxes, sharedOutboxes } from "./outboxes.ts";

@@ -8,9 +8,12 @@ import {
   type CheckpointFiles,
   type HashChunks,
 } from "../../../domain/index.ts";
-import { makeFolders, syncFolder, commitFile, writeExactly } from "../../../storage/durable.ts";
-import { createManifestCache, type ManifestCacheDeps } from "../bulk/manifest-cache.ts";
-import { linkOrCopy } from "./file-copy.ts";
+import { makeFolders, syncFolder, commitFile, writeExactly } from "../../../system/durable.ts";
+import {
+  createManifestCache,
+  type ManifestCacheDeps,
+} from "../../../system/bulk/manifest-cache.ts";
+import { linkOrCopy } from "../../../system/files/file-copy.ts";
 
 async function withFile<T>(path: string, use: (file: FileHandle) => Promise<T>): Promise<T> {
   const file = await open(path, "r");

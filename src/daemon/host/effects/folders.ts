@@ -3,8 +3,8 @@ import { promisify } from "node:util";
 import { readFile, readdir, rm } from "node:fs/promises";
 import { KeyedLock, isNoFile, noneIfMissing } from "../../../domain/core.ts";
 import type { Folders } from "../../../domain/index.ts";
-import { removeDurably, replaceFile } from "../../../storage/durable.ts";
-import { linkOrCopy } from "./file-copy.ts";
+import { removeDurably, replaceFile } from "../../../system/durable.ts";
+import { linkOrCopy } from "../../../system/files/file-copy.ts";
 
 /** Two writes of one file would share its scratch file. */
 const writing = new KeyedLock();

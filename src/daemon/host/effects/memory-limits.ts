@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join } from "node:path";
 import { findMemoryMarginBytes } from "../../../domain/index.ts";
-import { listGroupFolders, readProcFile } from "./own-limits.ts";
+import { listGroupFolders, readProcFile } from "../../../system/processes/own-limits.ts";
 
 export interface MemoryLimit {
   readonly bytes: number;

@@ -10,7 +10,7 @@ import {
   toFreeBytesWithSwap,
   type MemoryLimit,
 } from "./memory-limits.ts";
-import { readProcFile } from "./own-limits.ts";
+import { readProcFile } from "../../../system/processes/own-limits.ts";
 
 /** The host's memory, or the lowest limit of this cgroup and its ancestors. */
 export const usableMemory = (): number =>

@@ -8,7 +8,7 @@ import {
   listGuardedLimits,
   toFreeBytesWithSwap,
 } from "../effects/memory-limits.ts";
-import { readProcFile, usableCores } from "../effects/own-limits.ts";
+import { readProcFile, usableCores } from "../../../system/processes/own-limits.ts";
 import { linkToParent } from "../../../system/threads/linked-thread.ts";
 import { Brake } from "./brake.ts";
 import { VmProcesses, type VmSearch } from "./vm-processes.ts";

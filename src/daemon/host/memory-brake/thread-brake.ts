@@ -2,7 +2,7 @@
 import type { Worker } from "node:worker_threads";
 import { AppError, findMemoryPressure, type Log, type MemoryBrake } from "../../../domain/index.ts";
 import { hostMemory, listGroupLimits } from "../effects/memory-limits.ts";
-import { readProcFile } from "../effects/own-limits.ts";
+import { readProcFile } from "../../../system/processes/own-limits.ts";
 import type { Remote } from "../../../system/threads/remote.ts";
 import { startThread } from "../../../system/threads/linked-thread.ts";
 import type { BrakeSettings, MainMethods, ThreadMethods } from "./brake-thread.ts";

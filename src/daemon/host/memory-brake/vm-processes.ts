@@ -1,7 +1,7 @@
 /** Finds, measures and signals this daemon's VMs, without waiting for any other thread. */
 import { readdirSync, readlinkSync, realpathSync } from "node:fs";
 import type { Clock } from "../../../domain/index.ts";
-import { readProcFile } from "../effects/own-limits.ts";
+import { readProcFile } from "../../../system/processes/own-limits.ts";
 
 export interface VmProcess {
   readonly pid: number;

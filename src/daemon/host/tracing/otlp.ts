@@ -28,8 +28,8 @@ import {
   type SpanAttributes,
   type Tracer,
 } from "../../../domain/index.ts";
-import type { NamedProxy } from "../outgoing/proxies.ts";
-import { createProxyAgent } from "../outgoing/proxy-clients.ts";
+import type { NamedProxy } from "../../../system/outgoing/proxies.ts";
+import { createProxyAgent } from "../../../system/outgoing/proxy-clients.ts";
 import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../../../system/tls-failures.ts";
 import type { TraceTarget } from "./target.ts";
 

@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { gunzip } from "node:zlib";
 import { z, type ZodType } from "zod";
 import type { Clock } from "../../../domain/index.ts";
-import { HEAD_BYTES, toFrame } from "../../host/connect-frame.ts";
+import { HEAD_BYTES, toFrame } from "../../../formats/envd/connect-frame.ts";
 import type { LentConnection } from "../../../system/threads/lent-connection.ts";
 import { lendConnection, mayLend } from "../kit/lend-connection.ts";
 import { single } from "../gateway/target.ts";

@@ -8,7 +8,7 @@ import {
   type OutputReader,
   type ProcessEnd,
 } from "../../../domain/index.ts";
-import type { EventOptions } from "../../host/process-events.ts";
+import type { EventOptions } from "../../../formats/envd/process-events.ts";
 import { isDirect } from "../../../system/threads/lent-connection.ts";
 import { parse, readMessages, readTimeout } from "./connect.ts";
 import { RpcError } from "./errors.ts";

@@ -11,7 +11,7 @@ import {
   attachmentRequestSchema,
   withTimeLimit,
 } from "../../../domain/index.ts";
-import { toErrorEvent, toLine } from "../../host/process-events.ts";
+import { toErrorEvent, toLine } from "../../../formats/envd/process-events.ts";
 import { type AppContext, type RouteDeps, listenerKind } from "../kit/ports.ts";
 import { param, route } from "../kit/route.ts";
 import { borrowBody } from "../kit/upload.ts";

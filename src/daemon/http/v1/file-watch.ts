@@ -3,7 +3,7 @@ import { once } from "node:events";
 import type { Writable } from "node:stream";
 import { z } from "@hono/zod-openapi";
 import { type Clock, type FolderWatch, invalidField } from "../../../domain/index.ts";
-import { toErrorEvent, toLine } from "../../host/process-events.ts";
+import { toErrorEvent, toLine } from "../../../formats/envd/process-events.ts";
 import { flag, param, route } from "../kit/route.ts";
 import { writtenResponse } from "../kit/written-body.ts";
 import { pathSchema, resolvePath } from "./file-paths.ts";

@@ -2,7 +2,7 @@
 import { z } from "@hono/zod-openapi";
 import { type SandboxInfo, findMainEnd, signalSandboxSchema } from "../../../domain/index.ts";
 import { awaitSandbox } from "../../control/sandboxes/operations/await-sandbox.ts";
-import { toLine } from "../../host/process-events.ts";
+import { toLine } from "../../../formats/envd/process-events.ts";
 import { json } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
 import { writtenResponse } from "../kit/written-body.ts";

@@ -13,7 +13,7 @@ import {
   toErrorEvent,
   toLine,
   writeProcessEvents,
-} from "../../host/process-events.ts";
+} from "../../../formats/envd/process-events.ts";
 import { type DirectSource, isDirect } from "../../../system/threads/lent-connection.ts";
 import { lendConnection, mayLend } from "../kit/lend-connection.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";

@@ -1,6 +1,6 @@
 /**
  * The port of runtime drivers, which boot a guest once, snapshot it and start sandboxes from the
- * snapshot. The daemon's needs define it; the drivers in daemon/runtime implement it.
+ * snapshot. The daemon's needs define it; the drivers in runtime implement it.
  */
 import type { Changes } from "../../base/changes.ts";
 import type { ChunkManifest } from "../../base/chunk-manifest.ts";

@@ -9,7 +9,7 @@ import {
   markNewDataFolder,
   NodeNetworkWatcher,
 } from "../../../../src/daemon/host/guest-network.ts";
-import { WorkQueues } from "../../../../src/daemon/work/work-queues.ts";
+import { WorkQueues } from "../../../../src/system/work/work-queues.ts";
 import { recordingLog } from "../../../support/source-ports.ts";
 import type { Catalog } from "../../../../src/domain/index.ts";
 

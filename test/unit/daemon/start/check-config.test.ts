@@ -8,7 +8,7 @@ import { loadConfig } from "../../../../src/daemon/host/config.ts";
 import { checkConfig, checkDriver, unusableFiles } from "../../../../src/daemon/start/check.ts";
 import { readInjectionPlan } from "../../../../src/daemon/start/injected-files.ts";
 import { readTokens } from "../../../../src/daemon/start/secrets.ts";
-import { readCertificates } from "../../../../src/daemon/host/certificates.ts";
+import { readCertificates } from "../../../../src/system/certificates.ts";
 import { makeCertificate } from "../../../support/certificates.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-check-"));

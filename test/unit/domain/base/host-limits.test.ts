@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { loadConfig } from "../../../../src/daemon/host/config.ts";
-import { readQuotaCores } from "../../../../src/daemon/host/effects/own-limits.ts";
+import { readQuotaCores } from "../../../../src/system/processes/own-limits.ts";
 import {
   findConcurrency,
   findMemoryReserveBytes,

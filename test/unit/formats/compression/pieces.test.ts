@@ -2,7 +2,7 @@ import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { describe, expect, it } from "vitest";
-import { layerContent } from "../../../../src/daemon/images/layers/layer-content.ts";
+import { layerContent } from "../../../../src/images/layers/layer-content.ts";
 import { decompress } from "../../../../src/formats/compression/decompress.ts";
 import { evenPieces, ownMemory } from "../../../../src/formats/compression/pieces.ts";
 import { splitPieces, sha256 } from "../../../support/layers.ts";

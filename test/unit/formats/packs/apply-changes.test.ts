@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
-import { hashChunks, withDigest } from "../../../../src/daemon/host/bulk/file-manifest.ts";
+import { hashChunks, withDigest } from "../../../../src/system/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES as CHUNK, type ChangedRun } from "../../../../src/domain/index.ts";
 import { applyChanges } from "../../../../src/formats/packs/apply-changes.ts";
 import { compactManifest } from "../../../../src/formats/packs/compact-manifest.ts";

@@ -1,6 +1,6 @@
 /** The compact form of a manifest has the same hashes and the same digest. */
 import { expect, test } from "vitest";
-import { withDigest } from "../../../../src/daemon/host/bulk/file-manifest.ts";
+import { withDigest } from "../../../../src/system/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES, chunkHash, createEmptyManifest } from "../../../../src/domain/index.ts";
 import {
   PAGE_BYTES,

@@ -4,7 +4,7 @@
  */
 import { LAYER_KEY, type LayerStateStore } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { LayerExchange } from "./layer-exchange.ts";
 
 export interface FollowDeps extends NodeDeps<

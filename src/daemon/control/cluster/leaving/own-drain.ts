@@ -3,7 +3,7 @@
  * so that the next daemon ends it: a host that returns after an interrupted leave is wanted again.
  */
 import type { NodeDeps } from "../../deps/node-deps.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 
 const ROW = "drained-to-leave";
 

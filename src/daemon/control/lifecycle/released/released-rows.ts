@@ -5,7 +5,7 @@
 import { convertReleased } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
-import { RESYNC_MS, type WorkQueue } from "../../../work/work-queue.ts";
+import { RESYNC_MS, type WorkQueue } from "../../../../system/work/work-queue.ts";
 
 export interface RowDeps extends NodeDeps<"queues" | "hub"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "findRow" | "update">;

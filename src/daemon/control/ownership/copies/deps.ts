@@ -8,7 +8,7 @@ import type { NodeVolumes } from "../../volumes/volume-service.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { SideDeps } from "../moves/deps.ts";
 import type { Quotas } from "../../quotas/quotas.ts";
-import type { WorkQueues } from "../../../work/work-queues.ts";
+import type { WorkQueues } from "../../../../system/work/work-queues.ts";
 import type { CopyClient } from "./copy-rpc.ts";
 import type { CheckpointHolder } from "./holder.ts";
 import type { Outages } from "./outages.ts";

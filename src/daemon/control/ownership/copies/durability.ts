@@ -9,8 +9,13 @@ import type { ScrubbedFile } from "../../content/content-scrub.ts";
 import { sandboxRecordId } from "../moves/move-subject.ts";
 import type { RpcHandlers } from "../../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
-import { NOT_YET, RETRY, type WorkKind, type WorkQueue } from "../../../work/work-queue.ts";
-import { stopAll } from "../../../work/work-queues.ts";
+import {
+  NOT_YET,
+  RETRY,
+  type WorkKind,
+  type WorkQueue,
+} from "../../../../system/work/work-queue.ts";
+import { stopAll } from "../../../../system/work/work-queues.ts";
 import { AbsentDeletions } from "./absent-deletions.ts";
 import { Copies } from "./copies.ts";
 import { copyProtocol } from "./copy-rpc.ts";

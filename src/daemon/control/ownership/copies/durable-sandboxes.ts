@@ -26,7 +26,7 @@ import type { Claim } from "../../quotas/claims.ts";
 import { checkpointHolding } from "../../quotas/holdings.ts";
 import type { DurabilityHooks } from "../../sandboxes/durability-hooks.ts";
 import { volumeUsers } from "../../volumes/volume-use.ts";
-import type { WorkKind } from "../../../work/work-queue.ts";
+import type { WorkKind } from "../../../../system/work/work-queue.ts";
 import type { Copies } from "./copies.ts";
 import type { CopyDeps } from "./deps.ts";
 import { findOwnSandbox } from "./own-subjects.ts";

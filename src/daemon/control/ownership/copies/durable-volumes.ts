@@ -21,7 +21,7 @@ import type { VolumeCopyHooks } from "../../volumes/copy-hooks.ts";
 import { copyImage, withWriter } from "../../volumes/volume-changes.ts";
 import { snapshotImageName, type StoredVolume } from "../../volumes/volume-record.ts";
 import { volumeUsers } from "../../volumes/volume-use.ts";
-import type { WorkKind } from "../../../work/work-queue.ts";
+import type { WorkKind } from "../../../../system/work/work-queue.ts";
 import type { Copies, SaveOrder } from "./copies.ts";
 import type { CopyDeps } from "./deps.ts";
 import { orderHolders } from "./holders.ts";

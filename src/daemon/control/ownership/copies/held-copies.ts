@@ -12,7 +12,7 @@ import {
   withoutHolder,
 } from "../../../../domain/index.ts";
 import type { ScrubbedFile } from "../../content/content-scrub.ts";
-import type { WorkKind } from "../../../work/work-queue.ts";
+import type { WorkKind } from "../../../../system/work/work-queue.ts";
 import { CopyFiles, type HeldCopy } from "./copy-files.ts";
 import type { CopyDeps } from "./deps.ts";
 import { fetchRootfs } from "../moves/fetch-rootfs.ts";

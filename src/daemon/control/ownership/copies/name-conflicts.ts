@@ -15,7 +15,7 @@ import {
 } from "../../../../domain/index.ts";
 import { itemRecordId } from "../../inventory/saved-index.ts";
 import type { StoredVolume } from "../../volumes/volume-record.ts";
-import { NOT_YET, RESYNC_MS, RETRY, type WorkQueue } from "../../../work/work-queue.ts";
+import { NOT_YET, RESYNC_MS, RETRY, type WorkQueue } from "../../../../system/work/work-queue.ts";
 import {
   identify,
   identifySandbox,

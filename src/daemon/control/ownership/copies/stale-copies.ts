@@ -17,7 +17,7 @@ import {
 import { sandboxRecordId, volumeRecordId } from "../moves/move-subject.ts";
 import type { StoredVolume } from "../../volumes/volume-record.ts";
 import { assertUnused, volumeUsers } from "../../volumes/volume-use.ts";
-import type { WorkKind } from "../../../work/work-queue.ts";
+import type { WorkKind } from "../../../../system/work/work-queue.ts";
 import type { CopyDeps } from "./deps.ts";
 import { findOwnSandbox, findOwnVolume } from "./own-subjects.ts";
 import { isNeededHere, removeOwnVolume, setSandboxAside, setVolumeAside } from "./set-aside.ts";

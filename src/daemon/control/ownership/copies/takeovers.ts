@@ -18,7 +18,7 @@ import {
 } from "../../../../domain/index.ts";
 import { itemRecordId, type SavedRecord, type SubjectKind } from "../../inventory/saved-index.ts";
 import { compareByKvm, filterNodes, orderNodes } from "../moves/choose-target.ts";
-import type { WorkKind } from "../../../work/work-queue.ts";
+import type { WorkKind } from "../../../../system/work/work-queue.ts";
 import type { TakeoverOrder } from "./copy-rpc.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { SavedCheckpoint } from "./holder.ts";

@@ -8,7 +8,7 @@ import {
   type SandboxInfo,
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { Sandboxes } from "../sandboxes.ts";
 
 /** A suspension ends the clients of its project, so a person has to attach again. */

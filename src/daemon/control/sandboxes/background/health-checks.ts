@@ -10,7 +10,7 @@ import {
   withTimeLimit,
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
-import { WorkQueue } from "../../../work/work-queue.ts";
+import { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { GuestCommands } from "../guest-commands.ts";
 import { Sandboxes } from "../sandboxes.ts";
 

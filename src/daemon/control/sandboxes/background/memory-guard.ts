@@ -21,7 +21,7 @@ import {
   type MemoryWait,
   withTimeLimit,
 } from "../../../../domain/index.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import type { Reclaimer } from "../admission/memory-admission.ts";
 import { pauseForMemory } from "../operations/pause.ts";

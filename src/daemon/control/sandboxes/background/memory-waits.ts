@@ -11,7 +11,7 @@ import {
   withTimeLimit,
   type MemoryWait,
 } from "../../../../domain/index.ts";
-import { RETRY, type WorkQueue } from "../../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import { wakeSandbox } from "../operations/resume.ts";
 import type { Sandbox } from "../state/sandbox.ts";

@@ -1,7 +1,7 @@
 /** Puts sandboxes to sleep: after their idle time, or earlier when others need their memory. */
 import { errorText, findConcurrency, isAppError } from "../../../../domain/index.ts";
 import type { Claim } from "../../quotas/claims.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import { IdleWatch, MIN_IDLE_MS } from "./idle-watch.ts";
 import { notePortUse } from "./timeouts.ts";

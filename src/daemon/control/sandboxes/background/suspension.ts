@@ -17,7 +17,7 @@ import {
   type SandboxEvent,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
-import { RETRY, type WorkQueue } from "../../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { UnsettledSandbox } from "../../access/suspension-service.ts";
 import type { SandboxContext } from "../context.ts";
 import { lockAfterStop, markForStop } from "../operations/host-shutdown.ts";

@@ -22,7 +22,7 @@ import {
   type SandboxInfo,
   type SandboxTimeoutRequest,
 } from "../../../../domain/index.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import { deleteSandbox } from "../operations/deletion.ts";
 import { pauseLocally } from "../operations/pause.ts";

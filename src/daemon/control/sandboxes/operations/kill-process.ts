@@ -6,7 +6,7 @@ import {
   listPendingKills,
   mayHaveCommands,
 } from "../../../../domain/index.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 

@@ -21,7 +21,7 @@ import {
   withTimeLimit,
 } from "../../../../domain/index.ts";
 import { toNodeGuest, toRestrictedGuest } from "../../deps/node-guest.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 

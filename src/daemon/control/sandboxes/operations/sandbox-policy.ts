@@ -11,7 +11,7 @@ import {
   toGuestNetwork,
   toGuestSpec,
 } from "../../../../domain/index.ts";
-import { RETRY, type WorkQueue } from "../../../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../../../system/work/work-queue.ts";
 import { type GuestOwner, findPolicy, updateGuest } from "../../deps/guest-policy.ts";
 import { toRestrictedGuest } from "../../deps/node-guest.ts";
 import type { SandboxContext } from "../context.ts";

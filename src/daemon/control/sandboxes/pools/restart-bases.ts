@@ -13,7 +13,7 @@ import {
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { DiskMeter } from "../../disk/meter.ts";
 import { guestReserveBytes, withSpace, type Space } from "../../disk/space.ts";
-import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { Sandboxes } from "../sandboxes.ts";
 import { KNOWN_CAUSES } from "./standby.ts";
 

@@ -1,6 +1,6 @@
 /** Boots the base snapshot for images ahead of the first start, and keeps warm VMs of it. */
 import { findWarmPoolLimits, isAppError, toGuestSpec } from "../../../../domain/index.ts";
-import { WorkQueue } from "../../../work/work-queue.ts";
+import { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 
 /** New guest files or a new QEMU need another base, and free memory changes. */

@@ -4,7 +4,7 @@ import {
   type PackCollectionDeps,
   startPackCollection,
 } from "../../../../../src/daemon/control/chunks/pack-collection.ts";
-import { WorkQueues } from "../../../../../src/daemon/work/work-queues.ts";
+import { WorkQueues } from "../../../../../src/system/work/work-queues.ts";
 import { manualClock, recordedLog } from "../../../../support/storage.ts";
 
 /** Returns the delay between a change and its collection, after runs that took these times. */

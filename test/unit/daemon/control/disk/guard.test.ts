@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { DiskGuard } from "../../../../../src/daemon/control/disk/guard.ts";
-import { WorkQueues } from "../../../../../src/daemon/work/work-queues.ts";
+import { WorkQueues } from "../../../../../src/system/work/work-queues.ts";
 import { ChangeSource, type AppError, type WritingGuest } from "../../../../../src/domain/index.ts";
 import { recordedLog } from "../../../../support/storage.ts";
 import { steppedClock } from "../../../../support/stepped-clock.ts";

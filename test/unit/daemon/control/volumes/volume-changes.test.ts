@@ -13,10 +13,10 @@ import {
 } from "../../../../../src/daemon/control/volumes/volume-use.ts";
 import { realClock } from "../../../../../src/system/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
-import { readDisk } from "../../../../../src/daemon/runtime/disk/disk-folder.ts";
-import { flattenInPlace } from "../../../../../src/daemon/runtime/disk/disk-transfer.ts";
-import { readFirstCluster } from "../../../../../src/daemon/runtime/disk/merge-files.ts";
-import { volumeDisk } from "../../../../../src/daemon/runtime/disk/volume-images.ts";
+import { readDisk } from "../../../../../src/runtime/disk/disk-folder.ts";
+import { flattenInPlace } from "../../../../../src/runtime/disk/disk-transfer.ts";
+import { readFirstCluster } from "../../../../../src/runtime/disk/merge-files.ts";
+import { volumeDisk } from "../../../../../src/runtime/disk/volume-images.ts";
 import {
   AppError,
   toCapabilities,

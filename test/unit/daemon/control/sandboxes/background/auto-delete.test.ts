@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
-import { SILENT_LOG } from "../../../../../../src/daemon/cli/kit/silent-log.ts";
+import { SILENT_LOG } from "../../../../../../src/cli/kit/silent-log.ts";
 import { createEventHub } from "../../../../../../src/daemon/control/records/events.ts";
 import { AutoDelete } from "../../../../../../src/daemon/control/sandboxes/background/auto-delete.ts";
 import type { Sandboxes } from "../../../../../../src/daemon/control/sandboxes/sandboxes.ts";
-import { WorkQueues } from "../../../../../../src/daemon/work/work-queues.ts";
-import { realRandom } from "../../../../../../src/daemon/host/effects/random.ts";
+import { WorkQueues } from "../../../../../../src/system/work/work-queues.ts";
+import { realRandom } from "../../../../../../src/system/random.ts";
 import type { SandboxInfo } from "../../../../../../src/domain/index.ts";
 import { aSandbox } from "../../../../../support/fake-http-service.ts";
 import { steppedClock } from "../../../../../support/stepped-clock.ts";

@@ -1,0 +1,71 @@
+import type { Command } from "commander";
+import {
+  chunkStoreText,
+  formatBytes,
+  consumersText,
+  imagePacksText,
+  largestImagesText,
+  largestObjectsText,
+  largestProjectsText,
+} from "../../domain/core.ts";
+import type { StorageList } from "../../domain/index.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
+import { json, table } from "../kit/table.ts";
+import { plain } from "../../client/api/plain-text.ts";
+
+/** `storage`: how full the nodes' disks are. */
+export function registerStorage(program: Command, context: CliContext): void {
+  const { io } = context;
+  withJson(program.command("storage"))
+    .description("show how full each node's disk is, what it still accepts, and its largest users")
+    .option("--refresh", "query every node now")
+    .action(async (flags: { json?: boolean; refresh?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const list = await client.call("GET /v1/storage", { query: { refresh: flags.refresh } });
+        io.out(flags.json === true ? json(list) : storageText(list));
+      }),
+    );
+}
+
+function storageText({ items, error }: StorageList): string {
+  const rows = table(
+    ["NODE_ID", "MODE", "USED", "FREE", "TOTAL", "VOLUMES", "SNAPSHOTS", "UPDATED_AT", "ERROR"],
+    items.map((one) => [
+      one.node_id,
+      one.mode,
+      `${one.usage_pct}%`,
+      formatBytes(one.free_bytes),
+      formatBytes(one.total_bytes),
+      String(one.volume_count ?? "-"),
+      String(one.snapshot_count ?? "-"),
+      new Date(one.last_updated_at * 1_000).toISOString(),
+      one.last_error || "-",
+    ]),
+  );
+  const caches = items.flatMap(({ node_id, build_cache_bytes: bytes = 0 }) =>
+    bytes === 0 ? [] : [`${node_id} keeps ${formatBytes(bytes)} of results for later builds\n`],
+  );
+  const chunks = items.flatMap(({ node_id, chunk_store }) =>
+    chunk_store === undefined ? [] : [`${node_id} keeps ${chunkStoreText(chunk_store)}\n`],
+  );
+  const packs = items.flatMap(({ node_id, image_packs: found }) => {
+    if (found === undefined) return [];
+    const largest = plain(largestImagesText(found));
+    return [
+      `${node_id} keeps ${plain(imagePacksText(found))}\n`,
+      largest === "" ? "" : `largest images on ${node_id}, by what each alone takes: ${largest}\n`,
+    ];
+  });
+  const held = items.flatMap(({ node_id, held_by }) =>
+    consumersText(held_by) === "" ? [] : [`${node_id} keeps ${consumersText(held_by)}\n`],
+  );
+  const largest = items.flatMap(({ node_id, largest: users }) => {
+    const [objects, projects] = [largestObjectsText(users), largestProjectsText(users)];
+    return [
+      objects === "" ? "" : `largest on ${node_id}: ${plain(objects)}\n`,
+      projects === "" ? "" : `largest projects on ${node_id}: ${plain(projects)}\n`,
+    ];
+  });
+  const missing = error === undefined ? "" : `\nsome nodes did not respond: ${error}\n`;
+  return [rows, ...held, ...caches, ...chunks, ...largest, ...packs, missing].join("");
+}

@@ -1,0 +1,332 @@
+/** The columns, fields and filters of each kind of object. */
+import {
+  AppError,
+  endText,
+  formatBytes,
+  qualifiedName,
+  reachedPercent,
+  toExitCode,
+  shortenImage,
+  splitLocalImage,
+  toImageTitle,
+} from "../../domain/core.ts";
+import type {
+  JobInfo,
+  NetworkRecord,
+  SandboxInfo,
+  SecretInfo,
+  SnapshotInfo,
+  TemplateInfo,
+  VolumeInfo,
+} from "../../domain/index.ts";
+import type { Client } from "../../client/api/client.ts";
+import { splitPair } from "../kit/pair-files.ts";
+import { listAll } from "../../client/api/pages.ts";
+import { portsText, usedText, usersText } from "./cells.ts";
+import type { ListView } from "./print.ts";
+import { parseReferencePattern } from "../../formats/oci/reference-pattern.ts";
+
+export { printList } from "./print.ts";
+
+const isIdOf = (id: string, typed: string): boolean =>
+  id.startsWith(typed) || id.replace(/^[a-z]+-/, "").startsWith(typed);
+
+const hasStatus = ({ status }: { status: string }, typed: string): boolean =>
+  status === typed.toUpperCase();
+
+function hasLabel({ labels }: { labels: Readonly<Record<string, string>> }, typed: string) {
+  if (!typed.includes("=")) return Object.hasOwn(labels, typed);
+  const [key, value] = splitPair(typed);
+  return labels[key] === value;
+}
+
+export function isImage(info: string, typed: string): boolean {
+  const [, digest = ""] = /(@sha256:[0-9a-f]{64})$/.exec(typed) ?? [];
+  if (typed === "" || !info.endsWith(digest)) return false;
+  return [typed, `${typed}:latest`].map(shortenImage).includes(shortenImage(info));
+}
+
+/** As in docker, the filter is a regular expression, in which a name may begin with a slash. */
+function hasName(name: string | undefined, typed: string): boolean {
+  try {
+    return name !== undefined && new RegExp(typed.replace(/^(\^?)\/\??(?=.)/, "$1")).test(name);
+  } catch (cause) {
+    throw new AppError("invalid_request", `--filter name=${typed} is not a regular expression`, {
+      cause,
+    });
+  }
+}
+
+function sandboxState(one: SandboxInfo): string {
+  if (one.unreachable === true) return "UNREACHABLE";
+  return one.asleep_since === undefined ? one.status : "ASLEEP";
+}
+
+/** As a shell reports it. Undefined unless the sandbox has ended with its command. */
+const exitCode = ({ end }: SandboxInfo): number | undefined =>
+  end?.signal === undefined ? end?.exit_code : 128 + end.signal;
+
+const STATES = ["STARTING", "RUNNING", "ASLEEP", "PAUSED", "STOPPED", "DELETED", "UNREACHABLE"];
+const DOCKER_STATES: Readonly<Record<string, string>> = { EXITED: "STOPPED", CREATED: "STARTING" };
+
+function hasState(one: SandboxInfo, typed: string): boolean {
+  const state = DOCKER_STATES[typed.toUpperCase()] ?? typed.toUpperCase();
+  if (STATES.includes(state)) return [one.status, sandboxState(one)].includes(state);
+  const hint = `give one of: ${STATES.join(", ").toLowerCase()}`;
+  throw new AppError("invalid_request", `--filter status=${typed} is unknown`, { meta: { hint } });
+}
+
+const DOCKER_STATUSES = {
+  STARTING: "created",
+  RUNNING: "running",
+  PAUSED: "paused",
+  STOPPED: "exited",
+  DELETED: "exited",
+};
+
+/** The fields of `docker inspect` that scripts test. In docker, a paused container also runs. */
+const DOCKER_FIELDS: ListView<SandboxInfo>["fields"] = {
+  "State.Status": ({ status, main }) =>
+    main?.pending === true && main.started_at === undefined ? "created" : DOCKER_STATUSES[status],
+  "State.Running": ({ status, main }) =>
+    (status === "RUNNING" || status === "PAUSED") &&
+    (main === undefined || main.started_at !== undefined),
+  "State.Paused": ({ status }) => status === "PAUSED",
+  "State.OOMKilled": ({ end }) => end?.reason === "out_of_memory",
+  "State.ExitCode": ({ end }) => (end === undefined ? 0 : toExitCode(end)),
+  "State.FinishedAt": ({ end }) => end?.at ?? "0001-01-01T00:00:00Z",
+  "Config.Labels": ({ labels }) => labels,
+  RestartCount: ({ restart_count = 0 }) => restart_count,
+};
+
+/** Lists leave variants out, and names belong to their template. */
+const getTemplateId = ({ template_id, variant_of }: SandboxInfo): string =>
+  variant_of ?? template_id;
+
+/** Up to this many templates are fetched one by one; the catalog may have thousands. */
+const MAX_SINGLE_READS = 20;
+
+/** Fetches the templates of the sandboxes by id. Those that are gone are left out. */
+export async function fetchTemplates(
+  client: Client,
+  sandboxes: readonly SandboxInfo[],
+): Promise<ReadonlyMap<string, TemplateInfo>> {
+  const ids = [...new Set(sandboxes.map(getTemplateId))];
+  const read = (id: string) =>
+    client.call("GET /v1/templates/{id}", { params: { id } }).catch(() => []);
+  const found =
+    ids.length > MAX_SINGLE_READS
+      ? await listAll(client, "GET /v1/templates", { query: { kind: "template" } })
+      : (await Promise.all(ids.map(read))).flat();
+  return new Map(found.map((one) => [one.template_id, one]));
+}
+
+export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListView<SandboxInfo> {
+  const image = (sandbox: SandboxInfo) => templates.get(getTemplateId(sandbox))?.image_info ?? "";
+  const imageTitle = (sandbox: SandboxInfo) =>
+    toImageTitle(templates.get(getTemplateId(sandbox)) ?? {});
+  const templateName = (sandbox: SandboxInfo) =>
+    templates.get(getTemplateId(sandbox))?.display_name ?? "";
+  const volumeNames = ({ mounts, volumes = [] }: SandboxInfo) =>
+    (mounts ?? volumes).map(({ name }) => name);
+  const isOf = (one: SandboxInfo, typed: string): boolean =>
+    templateName(one) === typed ||
+    [one.template_id, getTemplateId(one), one.snapshot_id ?? ""].some((id) => isIdOf(id, typed)) ||
+    [image(one), ...(templates.get(getTemplateId(one))?.image_names ?? [])].some((name) =>
+      isImage(name, typed),
+    );
+  return {
+    id: (one) => one.sandbox_id,
+    createdAt: (one) => one.created_at,
+    fields: {
+      Name: (one) => one.name,
+      Names: (one) => one.name,
+      Template: (one) => templateName(one) || imageTitle(one) || one.template_id,
+      Image: (one) => imageTitle(one),
+      State: (one) => sandboxState(one).toLowerCase(),
+      Status: (one) =>
+        sandboxState(one) + (exitCode(one) === undefined ? "" : ` (${exitCode(one)})`),
+      ExitCode: exitCode,
+      Node: (one) => one.node_id,
+      Owner: (one) => one.project ?? one.started_by,
+      Ports: (one) => (one.status === "RUNNING" ? portsText(one) : ""),
+      Labels: (one) => one.labels,
+      Mounts: (sandbox) => volumeNames(sandbox).join(),
+      Note: ({ note, end }) => note ?? (end && end.reason !== "exited" ? endText(end) : ""),
+      ...DOCKER_FIELDS,
+      "Config.Image": (one) => imageTitle(one),
+    },
+    columns: ["ID", "Name", "Template", "Status", "Node", "Owner", "Age", "Ports", "Note"],
+    optional: ["Note"],
+    filters: {
+      id: (one, typed) => isIdOf(one.sandbox_id, typed),
+      name: (one, typed) => hasName(one.name, typed),
+      status: hasState,
+      exited: (one, typed) => String(exitCode(one)) === typed,
+      label: hasLabel,
+      template: isOf,
+      ancestor: isOf,
+      node: (one, typed) => one.node_id === typed,
+      owner: (one, typed) => [one.project, one.started_by].includes(typed),
+      volume: (sandbox, typed) => volumeNames(sandbox).includes(typed),
+    },
+  };
+}
+
+const hasOwner = ({ project }: { project?: string | undefined }, typed: string): boolean =>
+  project === typed;
+
+/** Objects without a project belong to the cluster's operator. */
+const ownerText = ({ project }: { project?: string | undefined }): string => project ?? "operator";
+
+/** Reports whether the tag by which the image was pulled now means another image, or nothing. */
+const hasLostTag = ({ image, image_info, image_names }: TemplateInfo): boolean =>
+  image?.digest !== undefined &&
+  splitLocalImage(image_info) === undefined &&
+  image_names?.some((name) => image_info.startsWith(name)) === false;
+
+const withoutTag = (info: string): string => shortenImage(info).replace(/:[^:/]+$/, "");
+
+function hasReference(template: TemplateInfo, typed: string): boolean {
+  const { display_name, image_info, image_names = [] } = template;
+  const isLost = hasLostTag(template) && !typed.includes("@");
+  if (display_name === typed || (!isLost && isImage(image_info, typed))) return true;
+  if (splitLocalImage(typed) !== undefined) return false;
+  // The source of a build begins with the reference of its parent, which is another image.
+  const source = image_info.includes(" + steps ") ? "" : shortenImage(image_info);
+  return [display_name, isLost ? withoutTag(source) : source, ...image_names].some(
+    parseReferencePattern(typed),
+  );
+}
+
+const sizeText = (bytes: number | undefined): string => (bytes ? formatBytes(bytes) : "");
+
+/** @param isTerminal scripts read the table by the positions of its released columns */
+export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
+  id: (one) => one.template_id,
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => one.display_name,
+    Image: (one) =>
+      hasLostTag(one) && !one.image_names?.length
+        ? `${withoutTag(one.image_info)}:<none>`
+        : toImageTitle(one),
+    Status: (one) => one.status,
+    Size: (one) => sizeText(one.artifact_disk_bytes ?? one.artifact_data_bytes),
+    ImageState: (one) => one.image_state,
+    OwnSize: ({ artifact_own_bytes: bytes }) => (bytes === undefined ? "" : formatBytes(bytes)),
+    Shared: (one) => (one.shared === true ? "yes" : ""),
+    Owner: ownerText,
+    Labels: (one) => one.labels,
+  },
+  columns: [
+    "ID",
+    "Name",
+    "Image",
+    "Status",
+    "Size",
+    ...(isTerminal ? ["OwnSize", "ImageState"] : []),
+    "Shared",
+    "Owner",
+    "Age",
+  ],
+  optional: ["OwnSize", "ImageState", "Shared"],
+  filters: {
+    id: (one, typed) => isIdOf(one.template_id, typed),
+    name: (one, typed) => hasName(one.display_name, typed),
+    reference: hasReference,
+    status: hasStatus,
+    label: hasLabel,
+    owner: hasOwner,
+  },
+});
+
+export const SNAPSHOT_VIEW: ListView<SnapshotInfo> = {
+  id: (one) => one.snapshot_id,
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => one.display_name,
+    Status: (one) => one.status,
+    Sandbox: (one) => one.origin_sandbox_id,
+    Node: (one) => one.origin_node_id,
+    Size: (one) => formatBytes(one.rootfs_size_bytes_at_snapshot),
+    Owner: ownerText,
+  },
+  columns: ["ID", "Name", "Status", "Sandbox", "Node", "Size", "Owner", "Age"],
+  filters: {
+    id: (one, typed) => isIdOf(one.snapshot_id, typed),
+    name: (one, typed) => one.display_name.includes(typed),
+    status: hasStatus,
+    node: (one, typed) => one.origin_node_id === typed,
+    owner: hasOwner,
+  },
+};
+
+export const VOLUME_VIEW: ListView<VolumeInfo> = {
+  id: (one) => qualifiedName(one.project, one.name),
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => qualifiedName(one.project, one.name),
+    Node: (one) => one.node_id,
+    Size: (one) => formatBytes(one.size_bytes),
+    Used: usedText,
+    UsedBy: usersText,
+    Owner: (one) => one.project ?? one.created_by,
+  },
+  columns: ["Name", "Node", "Size", "Used", "UsedBy", "Owner", "Age"],
+  filters: {
+    name: (one, typed) => hasName(one.name, typed),
+    node: (one, typed) => one.node_id === typed,
+    owner: (one, typed) => [one.project, one.created_by].includes(typed),
+    // A node that does not respond may have users that are not known here.
+    dangling: ({ used_by, needed_by = [], unreachable, use_unknown_on }, typed) =>
+      String(used_by.length + needed_by.length === 0 && !unreachable && !use_unknown_on) === typed,
+  },
+};
+
+export const JOB_VIEW: ListView<JobInfo> = {
+  id: (one) => one.job_id,
+  createdAt: (one) => one.created_at,
+  fields: {
+    Operation: (one) => one.operation,
+    Template: (one) => one.template_id,
+    Status: (one) => one.status,
+    Phase: (one) => one.phase,
+    Progress: (one) => `${Math.floor(reachedPercent(one))}%`,
+    Owner: ownerText,
+    Error: (one) => one.error_message,
+  },
+  columns: ["ID", "Operation", "Template", "Status", "Phase", "Progress", "Owner", "Age", "Error"],
+  optional: ["Error"],
+  filters: {
+    status: hasStatus,
+    operation: (one, typed) => one.operation === typed.toUpperCase(),
+    template: (one, typed) => isIdOf(one.template_id, typed),
+    owner: hasOwner,
+  },
+};
+
+export const NETWORK_VIEW: ListView<NetworkRecord> = {
+  id: (one) => qualifiedName(one.project, one.name),
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => qualifiedName(one.project, one.name),
+    Subnet: (one) => one.subnet,
+    Internal: (one) => String(one.internal),
+    Sandboxes: (one) => String(one.members.length),
+  },
+  columns: ["Name", "Subnet", "Internal", "Sandboxes", "Age"],
+  filters: { name: (one, typed) => hasName(one.name, typed) },
+};
+
+export const SECRET_VIEW: ListView<SecretInfo> = {
+  id: (one) => qualifiedName(one.project, one.name),
+  createdAt: (one) => one.created_at,
+  fields: {
+    Name: (one) => qualifiedName(one.project, one.name),
+    Hosts: (one) => one.hosts.join(),
+    Version: (one) => String(one.version),
+  },
+  columns: ["Name", "Hosts", "Version", "Age"],
+  filters: { name: (one, typed) => hasName(one.name, typed) },
+};

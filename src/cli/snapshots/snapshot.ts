@@ -1,0 +1,297 @@
+import { Option, type Command } from "commander";
+import { ALL_NODES, AppError, formatBytes } from "../../domain/core.ts";
+import type { LineageEntry, Page, SnapshotInfo, SnapshotOperation } from "../../domain/index.ts";
+import { registerExport } from "../templates/bundle.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { required } from "../cubemastercli/shell.ts";
+import { registerProtect } from "../templates/tag.ts";
+import { tableWithProjects } from "../kit/owner-text.ts";
+import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
+import { positive } from "../kit/create-options.ts";
+import { json, lines, table } from "../kit/table.ts";
+
+const EXAMPLES = `
+Examples:
+  templatecenter snapshot create sb-0123456789abcdef01234567 --name before-upgrade
+  templatecenter snapshot list --sandbox sb-0123456789abcdef01234567
+  templatecenter snapshot rollback sb-0123456789abcdef01234567 before-upgrade
+  templatecenter snapshot deliver snap-0123456789abcdef01234567 --node cp2 --node cp3
+`;
+
+/** `snapshot`: create, list, info, tree, rollback, deliver, copies, export, delete. */
+export function registerSnapshot(program: Command, context: CliContext): void {
+  const group = program
+    .command("snapshot")
+    .alias("snap")
+    .description("save the state of running sandboxes, and restore it")
+    .addHelpText("before", EXAMPLES);
+  registerCreate(group, context);
+  registerList(group, context);
+  withJson(group.command("info"))
+    .description("show one snapshot, its replicas and the sandboxes that run on it")
+    .argument("[snapshot]", "id or name")
+    .addOption(new Option("--snapshot-id <id>", "the snapshot, as an option").hideHelp())
+    .option("--include-request", "also print the create request for its sandboxes")
+    .action(async (given: string | undefined, flags: InfoFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const id = required(given ?? flags.snapshotId, "snapshot id");
+        const query = { include_request: flags.includeRequest };
+        const found = await client.call("GET /v1/snapshots/{id}", { params: { id }, query });
+        context.io.out(flags.json === true ? json(found) : snapshotText(found));
+      }),
+    );
+  registerRollback(group, context);
+  registerDeliver(group, context);
+  registerCopies(group, context);
+  registerProtect(group, context, "snapshot");
+  registerExport(group, context, { name: "snapshot", resource: "snapshots" });
+  withJson(group.command("tree"))
+    .description("show which snapshots and templates were made from which")
+    .argument("[id]", "only the tree that contains this template or snapshot")
+    .action(async (id: string | undefined, flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const page = await client.call("GET /v1/lineage", { query: { id } });
+        context.io.out(flags.json === true ? json(page) : treeText(page.items));
+      }),
+    );
+  group
+    .command("delete")
+    .alias("rm")
+    .description("delete snapshots; one that a sandbox runs on is refused")
+    .argument("[snapshots...]", "ids or names")
+    .addOption(new Option("--snapshot-id <id>", "a snapshot, as an option").hideHelp())
+    .addOption(new Option("--instance-type <type>", "accepted without effect").hideHelp())
+    .action(async (ids: string[], flags: { snapshotId?: string }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const all = flags.snapshotId === undefined ? ids : [...ids, flags.snapshotId];
+        required(all[0], "snapshot id");
+        for (const id of all) {
+          await client.call("DELETE /v1/snapshots/{id}", { params: { id } });
+          context.io.out(`snapshot deleted: ${id}\n`);
+        }
+      }),
+    );
+}
+
+interface InfoFlags {
+  json?: boolean;
+  includeRequest?: true;
+  snapshotId?: string;
+}
+
+interface RequestFlags {
+  requestId?: string;
+  name?: string;
+  json?: boolean;
+}
+
+interface CreateFlags extends RequestFlags {
+  sandboxId?: string;
+  displayName?: string;
+  memory: boolean;
+  copies?: number;
+}
+
+function registerCreate(group: Command, context: CliContext): void {
+  withJson(group.command("create"))
+    .description("save the memory and disk of a running sandbox, which continues to run")
+    .argument("[sandbox]", "id or name")
+    .addOption(new Option("--sandbox-id <id>", "the sandbox, as an option").hideHelp())
+    .option("--name <name>", "stands for its id, unless several snapshots have it")
+    .addOption(new Option("--display-name <name>", "the same as --name").hideHelp())
+    .option("--no-memory", "takes only the disk: its sandboxes have none of the processes")
+    .option("--copies <n>", "keep it on this many nodes, and replace lost copies", positive)
+    .option("--request-id <id>", "repeat a request with the same id to get the same snapshot")
+    .action(async (given: string | undefined, flags: CreateFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const sandbox = required(given ?? flags.sandboxId, "sandbox id");
+        const display_name = flags.name ?? flags.displayName;
+        const mode = flags.memory ? undefined : ("filesystem" as const);
+        const body = { display_name, mode, copies: flags.copies, request_id: flags.requestId };
+        const done = await client.call("POST /v1/sandboxes/{id}/snapshots", {
+          params: { id: sandbox },
+          body,
+          // Its copies may take longer than the usual limit for a response.
+          silenceMs: 0,
+        });
+        context.io.out(flags.json === true ? json(done) : operationText(done));
+      }),
+    );
+}
+
+interface SnapshotListFlags extends ListFlags {
+  readonly project?: string;
+  id?: string;
+  sandbox?: string;
+  name?: string;
+  status?: string;
+  limit?: string;
+  nextToken?: string;
+  json?: boolean;
+}
+
+function registerList(group: Command, context: CliContext): void {
+  addListFlags(withJson(group.command("list").alias("ls")), "id, name, status, node, owner")
+    .description("list snapshots of the whole cluster")
+    .option("--id <snapshot>", "only this one")
+    .option("--sandbox <sandbox>", "only snapshots of this sandbox")
+    .option("--name <name>", "only snapshots with this name")
+    .option("--project <name>", "only snapshots of this project")
+    .option(
+      "--status <status>",
+      "only this status; snapshots that are DELETING are listed only this way",
+    )
+    .option("--limit <n>", "at most this many (default 20, maximum 100)")
+    .option("--next-token <token>", "token of the next page, as the previous page printed it")
+    .action(async (flags: SnapshotListFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const query = {
+          snapshot_id: flags.id,
+          sandbox_id: flags.sandbox,
+          name: flags.name,
+          project: flags.project,
+          status: flags.status,
+          limit: flags.limit,
+          next_token: flags.nextToken,
+        };
+        const page = await client.call("GET /v1/snapshots", { query });
+        const { printList, SNAPSHOT_VIEW } = await import("../lists/views.ts");
+        printList(context.io, SNAPSHOT_VIEW, page, flags, (items) =>
+          snapshotTable({ ...page, items: [...items] }),
+        );
+      }),
+    );
+}
+
+function registerRollback(group: Command, context: CliContext): void {
+  withJson(group.command("rollback"))
+    .description("restore a running sandbox to one of its snapshots")
+    .argument("<sandbox>", "id or name")
+    .argument("<snapshot>", "id or name")
+    .option("--request-id <id>", "repeat a request with the same id without a second rollback")
+    .action(async (sandbox: string, snapshot: string, flags: RequestFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const done = await client.call("POST /v1/sandboxes/{id}/rollback", {
+          params: { id: sandbox },
+          body: { snapshot_id: snapshot, request_id: flags.requestId },
+        });
+        context.io.out(flags.json === true ? json(done) : operationText(done));
+      }),
+    );
+}
+
+function registerDeliver(group: Command, context: CliContext): void {
+  withJson(group.command("deliver"))
+    .description("copy a snapshot to other nodes, so that sandboxes can start from it there")
+    .argument("<snapshot>", "id or name")
+    .option("--node <node>", "copy to this node, by id or address (repeat for more)", collect)
+    .option("--all", "copy to every node that can run it")
+    .option("--boot", "also to nodes that can only boot it from its disk")
+    .option("--request-id <id>", "repeat a request with the same id without a second delivery")
+    .action(
+      async (
+        id: string,
+        flags: RequestFlags & { node?: string[]; all?: true; boot?: true },
+        command: Command,
+      ) => {
+        const { node: named = [], all, boot } = flags;
+        if ((all === true) === named.length > 0) {
+          throw new AppError("invalid_request", "give --node (once for each node) or --all");
+        }
+        const body = {
+          nodes: all === true ? ALL_NODES : named,
+          boot,
+          request_id: flags.requestId,
+        } as const;
+        return context.withClient(command, async (client) => {
+          const done = await client.call("POST /v1/snapshots/{id}/nodes", { params: { id }, body });
+          context.io.out(flags.json === true ? json(done) : operationText(done));
+        });
+      },
+    );
+}
+
+function registerCopies(group: Command, context: CliContext): void {
+  withJson(group.command("copies"))
+    .description("keep a snapshot on a number of nodes, and replace lost copies")
+    .argument("<snapshot>", "id or name")
+    .argument("<n>", "number of nodes; those that have it beyond that keep it", positive)
+    .action(async (id: string, copies: number, flags: RequestFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const done = await client.call("PUT /v1/snapshots/{id}/copies", {
+          params: { id },
+          body: { copies },
+          silenceMs: 0,
+        });
+        context.io.out(flags.json === true ? json(done) : lines(holderLines(done)));
+      }),
+    );
+}
+
+type Holders = Pick<SnapshotOperation, "nodes" | "skipped">;
+
+const holderLines = ({ nodes = [], skipped = [] }: Holders) => [
+  ["nodes", nodes.join(", ")] as const,
+  ...skipped.map(({ reason }) => ["skipped", reason] as const),
+];
+
+const operationText = (one: SnapshotOperation): string =>
+  lines([
+    ["snapshot_id", one.snapshot_id],
+    ["sandbox_id", one.sandbox_id],
+    ["operation", one.operation],
+    ["status", one.status],
+    ["operation_id", one.operation_id],
+    ...holderLines(one),
+  ]);
+
+const snapshotText = (one: SnapshotInfo): string =>
+  lines([
+    ["snapshot_id", one.snapshot_id],
+    ["display_name", one.display_name],
+    ["protected", one.protected ? "yes" : ""],
+    ["status", one.status],
+    ["last_error", one.last_error],
+    ["origin_sandbox_id", one.origin_sandbox_id],
+    ["origin_node_id", one.origin_node_id],
+    ["parent_id", one.parent_id],
+    ["size_bytes", one.rootfs_size_bytes_at_snapshot],
+    ["on_disk", formatBytes(one.rootfs_size_bytes_at_snapshot)],
+    ["runtime_refs", `${one.runtime_ref_count} ${one.runtime_ref_sandboxes.join(", ")}`.trim()],
+    ["copies", one.copies],
+    ["expire_after", one.expire_after_s === undefined ? undefined : `${one.expire_after_s} s`],
+    ["replicas", one.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
+    ["created_at", one.created_at],
+    ["updated_at", one.updated_at],
+    ...(one.create_request === undefined
+      ? []
+      : [["create_request", JSON.stringify(one.create_request)] as const]),
+  ]);
+
+const snapshotTable = (page: Page<SnapshotInfo>): string =>
+  tableWithProjects(
+    ["SNAPSHOT_ID", "NAME", "STATUS", "SANDBOX_ID", "NODE_ID", "REFS", "CREATED_AT", "ON_DISK"],
+    page.items.map((one) => [
+      one.snapshot_id,
+      one.display_name,
+      one.status,
+      one.origin_sandbox_id,
+      one.origin_node_id,
+      String(one.runtime_ref_count),
+      one.created_at,
+      formatBytes(one.rootfs_size_bytes_at_snapshot),
+    ]),
+    page.items,
+  ) + (page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`);
+
+const treeText = (entries: readonly LineageEntry[]): string =>
+  table(
+    ["ID", "NAME", "STATUS", "SANDBOX_ID", "CREATED_AT"],
+    entries.map((one) => [
+      `${"  ".repeat(one.depth)}${one.id}`,
+      one.display_name,
+      one.kind === "gone" ? "deleted" : one.status,
+      one.origin_sandbox_id,
+      one.created_at,
+    ]),
+  );

@@ -1,0 +1,54 @@
+import { Option, type Command } from "commander";
+import { AppError } from "../../domain/core.ts";
+import type { TemplateInfo } from "../../domain/index.ts";
+import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { json, lines } from "../kit/table.ts";
+import { newKey } from "../kit/template-args.ts";
+import { readOldRequest, withFlags, type RequestFlags } from "../cubemastercli/request-file.ts";
+import { withNetwork } from "../cubemastercli/shell.ts";
+
+interface Flags extends RequestFlags {
+  json?: boolean;
+  file?: string;
+  name?: string;
+}
+
+/** `tpl create`: makes a template from a prepared request, on a root filesystem that exists. */
+export function registerCreatePrepared(group: Command, context: CliContext): void {
+  withNetwork(withJson(group.command("create")), true)
+    .description(
+      "make a template from a create request, such as `tpl request` prints, and wait for it",
+    )
+    .option("-f, --file <file>", "the request as JSON; - reads standard input")
+    .option("--name <name>", "name of the template; commands accept it in place of the id")
+    .option("--instance-type <type>", "replaces the request's instance type")
+    .option("--node <node>", "node that may hold it, by id or address (repeat for more)", collect)
+    .addOption(new Option("--template-version <version>", "version of the template").hideHelp())
+    .addOption(new Option("--snapshot-dir <dir>", "accepted without effect").hideHelp())
+    .action(async (flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const { io } = context;
+        if (flags.file === undefined) {
+          throw new AppError("invalid_request", "a request is required: --file FILE");
+        }
+        const body = {
+          ...withFlags(io, await readOldRequest(io, flags.file), flags),
+          ...(flags.name === undefined ? {} : { display_name: flags.name }),
+        };
+        const headers = { "idempotency-key": newKey() };
+        const one = await client.call("POST /v1/templates", { body, headers });
+        io.out(flags.json === true ? json(one) : createdText(one));
+      }),
+    );
+}
+
+const createdText = (one: TemplateInfo): string =>
+  lines([
+    ["template_id", one.template_id],
+    ["name", one.display_name],
+    ["status", one.status],
+    ["job_id", one.job_id],
+    ["nodes", one.replicas.map(({ node_id, status }) => `${node_id} ${status}`).join(", ")],
+    ["last_error", one.last_error],
+    ["warning", one.warning],
+  ]);

@@ -1,0 +1,175 @@
+/**
+ * The files of a guest's saved memory. A guest that has booted leaves one full file. A guest that
+ * was restored leaves a layer: a hard link to the full file that it descends from, packs
+ * with the pages that differ from the full memory, and an index of these pages. No file ever
+ * changes, so layers share their full memory and their large packs by hard links.
+ */
+import { hash } from "node:crypto";
+import { existsSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { z } from "zod";
+import {
+  DamagedFile,
+  isNoFile,
+  toDamagedFile,
+  type SandboxFile,
+  type StoredFile,
+} from "../../domain/index.ts";
+import { readSmallFile } from "../../system/files/small-reads.ts";
+
+export const PAGE_BYTES = 4_096;
+/** As many as QEMU's launcher passes on. */
+export const MAX_PACKS = 8;
+/** Nobody writes to a layer's own files after their creation. */
+export const LAYER_MODE = 0o400;
+
+export const MEMORY_FILES = {
+  full: "memory",
+  linkedFull: "memory.base",
+  index: "memory.layer",
+} as const;
+
+const PACK_PREFIX = "memory.pack-";
+/** Equal packs have equal names, on every node. */
+export const memoryPackName = (digest: string): string => PACK_PREFIX + digest.slice(-32);
+export const isMemoryPackName = (name: string): boolean => name.startsWith(PACK_PREFIX);
+
+/** A file of pages. Digests of packs and full files are those of their chunk manifests. */
+export interface MemoryPack {
+  readonly digest: string;
+  readonly pages: number;
+}
+
+export interface PageRun {
+  readonly page: number;
+  readonly count: number;
+}
+
+/** Pages that follow each other both in the guest's memory and in a pack. */
+export interface LayerRun extends PageRun {
+  /** Position in `MemoryLayer.packs`. */
+  readonly pack: number;
+  readonly packPage: number;
+}
+
+export interface MemoryLayer {
+  readonly fullDigest: string;
+  /** See `MemoryDigests`. Only saves work: a full memory with another stamp is hashed. */
+  readonly fullStamp: string;
+  readonly memoryPages: number;
+  readonly packs: readonly MemoryPack[];
+  /** Ordered by page, without overlaps. */
+  readonly runs: readonly LayerRun[];
+}
+
+export interface SavedMemory {
+  readonly fullPath: string;
+  /** Absent for a guest that has booted. */
+  readonly layer?: MemoryLayer;
+  /** In the order of `layer.packs`. */
+  readonly packPaths: readonly string[];
+}
+
+const digestSchema = z.string().regex(/^sha256:[0-9a-f]{64}$/);
+const indexSchema = z.object({
+  format: z.literal(1),
+  base: digestSchema,
+  base_stamp: z.string(),
+  memory_pages: z
+    .int()
+    .positive()
+    .max(2 ** 28),
+  packs: z.array(z.object({ digest: digestSchema, pages: z.int().positive() })).max(MAX_PACKS),
+  /** Four numbers for each run, in the order of `LayerRun`'s fields. */
+  runs: z.array(z.int().nonnegative()),
+});
+
+/** The index is a line of JSON, and a line with the SHA-256 of that JSON. */
+export function encodeLayer(layer: MemoryLayer): string {
+  const json = JSON.stringify({
+    format: 1,
+    base: layer.fullDigest,
+    base_stamp: layer.fullStamp,
+    memory_pages: layer.memoryPages,
+    packs: layer.packs.map(({ digest, pages }) => ({ digest, pages })),
+    runs: layer.runs.flatMap(({ page, count, pack, packPage }) => [page, count, pack, packPage]),
+  } satisfies z.infer<typeof indexSchema>);
+  return `${json}\n${hash("sha256", json)}\n`;
+}
+
+/** @throws Error when the text is not an intact index */
+export function decodeLayer(text: string, path: string = MEMORY_FILES.index): MemoryLayer {
+  const [json = ""] = text.split("\n", 1);
+  if (text !== `${json}\n${hash("sha256", json)}\n`) {
+    throw new DamagedFile(path, "is damaged: it does not match its checksum");
+  }
+  const index = indexSchema.parse(JSON.parse(json));
+  const { packs, memory_pages: memoryPages } = index;
+  const runs: LayerRun[] = [];
+  for (let at = 0, end = 0; at < index.runs.length; at += 4) {
+    const [page = 0, count = 0, pack = 0, packPage = Infinity] = index.runs.slice(at, at + 4);
+    const isInMemory = page >= end && count > 0 && page + count <= memoryPages;
+    if (!isInMemory || packPage + count > Math.min(memoryPages, packs[pack]?.pages ?? 0)) {
+      throw new DamagedFile(path, "is damaged: it has a run outside of the memory or its pack");
+    }
+    runs.push({ page, count, pack, packPage });
+    end = page + count;
+  }
+  return { fullDigest: index.base, fullStamp: index.base_stamp, memoryPages, packs, runs };
+}
+
+export const writeIndex = (dir: string, layer: MemoryLayer): Promise<void> =>
+  writeFile(join(dir, MEMORY_FILES.index), encodeLayer(layer), { mode: LAYER_MODE, flag: "wx" });
+
+/**
+ * Reads which files make up the memory in a folder. `MemoryDigests.verify` checks their content.
+ * @param rename gives the name under which the folder has a file
+ * @throws Error when the index is damaged
+ */
+export async function readSavedMemory(
+  dir: string,
+  rename = (name: string) => name,
+): Promise<SavedMemory> {
+  const path = (name: string) => join(dir, rename(name));
+  const index = path(MEMORY_FILES.index);
+  const text = await readSmallFile(index).catch((error: unknown) => {
+    const needsIndex =
+      !existsSync(path(MEMORY_FILES.full)) && existsSync(path(MEMORY_FILES.linkedFull));
+    if (isNoFile(error) && !needsIndex) return undefined;
+    throw toDamagedFile(index, error);
+  });
+  if (text === undefined) return { fullPath: path(MEMORY_FILES.full), packPaths: [] };
+  const layer = decodeLayer(text, index);
+  const packPaths = layer.packs.map(({ digest }) => path(memoryPackName(digest)));
+  return { fullPath: path(MEMORY_FILES.linkedFull), layer, packPaths };
+}
+
+/**
+ * Names of a layer's files without its full memory: all that a node with that full memory needs.
+ */
+export const layerFiles = ({ packs }: MemoryLayer): string[] => [
+  MEMORY_FILES.index,
+  ...packs.map(({ digest }) => memoryPackName(digest)),
+];
+
+export const memoryFiles = ({ layer }: SavedMemory): string[] =>
+  layer === undefined ? [MEMORY_FILES.full] : [MEMORY_FILES.linkedFull, ...layerFiles(layer)];
+
+/** Lists the files whose digests a layer records: its full memory, and then its packs. */
+export const listMemoryContent = ({ fullPath, layer, packPaths }: SavedMemory): StoredFile[] =>
+  layer === undefined
+    ? []
+    : [
+        { path: fullPath, digest: layer.fullDigest },
+        ...layer.packs.map(({ digest }, at) => ({ path: packPaths[at] ?? "", digest })),
+      ];
+
+/** Says how a file of a saved state travels best. */
+export const describeStateFile = (dir: string, name: string, prefix = ""): SandboxFile => ({
+  name: prefix + name,
+  path: join(dir, name),
+  // A guest that has booted has left a full file, which no other node is known to have.
+  isFullMemory: name === MEMORY_FILES.linkedFull,
+  ...(isMemoryPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
+});

@@ -1,0 +1,107 @@
+/** The versions that a guest depends on when one installed QEMU boots or restores it. */
+import {
+  ARM_FEATURES,
+  AppError,
+  type GuestSupport,
+  describeArchitecture,
+  findMachineNeed,
+  formatCpuFeatures,
+  getArchitecture,
+} from "../../../domain/index.ts";
+import { cpuModel } from "./cpu-model.ts";
+import {
+  CPU_VERSIONS,
+  describeGuestCpu,
+  describeUnrecordedCpu,
+  findModelProblem,
+  listAccepted,
+  toCpuArgument,
+} from "./guest-cpu.ts";
+import type { Chosen } from "./trial.ts";
+
+type Extra = Readonly<Record<string, string>>;
+
+/** A restore checks these. Whether QEMU's release fits is decided by the load itself. */
+const CHECKED = ["machine", "accelerator", ...CPU_VERSIONS];
+
+export class GuestVersions {
+  /** As the node's fact has them. */
+  readonly published: Extra;
+  /** Those of a guest that boots now. */
+  readonly ofBoot: Extra;
+  readonly support: GuestSupport;
+  /** Why no guest can boot. Saved guests may still run. */
+  readonly bootProblem: string | undefined;
+  readonly #chosen: Pick<Chosen, "accelerator" | "cpu">;
+
+  constructor(
+    qemu: {
+      readonly qemuVersion: string;
+      readonly cpuinfo: string;
+      readonly architecture?: string;
+    },
+    chosen: Pick<Chosen, "accelerator" | "cpu">,
+    isNested: boolean,
+  ) {
+    const { accelerator, cpu } = chosen;
+    const cpu_model = cpuModel(accelerator, cpu.model, qemu);
+    this.#chosen = chosen;
+    this.ofBoot = {
+      qemu_version: qemu.qemuVersion,
+      machine: describeArchitecture(getArchitecture(qemu)).machine,
+      accelerator,
+      // Earlier releases compare this version, and its first word names the model.
+      ...(accelerator === "kvm" ? { guest_cpu: cpu.digest } : { cpu_model }),
+      ...describeGuestCpu(cpu, accelerator, isNested),
+    };
+    // The flags of the host's kernel are only published for snapshots of 0.1.0.
+    this.published = { ...this.ofBoot, cpu_model };
+    this.support = {
+      cpu_features: formatCpuFeatures(listAccepted(cpu, accelerator)),
+      ...(cpu.arm !== undefined && { arm_features: ARM_FEATURES.format(cpu.arm.features) }),
+      ...(cpu.address_bits !== undefined && { cpu_address_bits: cpu.address_bits }),
+      cpu_models: cpu.models,
+      unloadable_qemu: [],
+    };
+    this.bootProblem = findModelProblem(cpu, accelerator, isNested);
+  }
+
+  /**
+   * Returns the versions with which a saved guest runs here.
+   * @param model the name of the processor with which it was booted
+   */
+  ofRestore(saved: Extra, model: string): Extra {
+    const { cpu } = this.#chosen;
+    if (model !== cpu.model) return { ...saved, qemu_version: this.ofBoot["qemu_version"] ?? "" };
+    const ofHost = Object.entries(this.ofBoot).filter(([name]) => !CPU_VERSIONS.includes(name));
+    const ofGuest = Object.entries(saved).filter(([name]) => CPU_VERSIONS.includes(name));
+    return {
+      ...Object.fromEntries(ofHost),
+      ...describeUnrecordedCpu(cpu),
+      ...Object.fromEntries(ofGuest),
+    };
+  }
+
+  /** @throws AppError size_unavailable */
+  assertAddressable(memoryMib: number): void {
+    // The machine has devices between 3 and 4 GiB.
+    const maxMib = 2 ** (Number(this.ofBoot["cpu_address_bits"] ?? Infinity) - 20) - 1_024;
+    if (memoryMib > maxMib)
+      throw new AppError("size_unavailable", `a guest here can address at most ${maxMib} MiB`);
+  }
+
+  /** @throws AppError snapshot_incompatible */
+  assertFits(saved: Extra): void {
+    const needs = CHECKED.flatMap((name) => {
+      const [was = "", is = ""] = [saved[name], this.ofBoot[name]];
+      return was === "" || is === "" || was === is
+        ? []
+        : (findMachineNeed({ name, was, is }, saved, this.support) ?? []);
+    });
+    if (needs.length > 0)
+      throw new AppError("snapshot_incompatible", `it needs ${needs.join(", ")}`);
+  }
+
+  toCpuArgument = (model: string, versions: Extra): string =>
+    toCpuArgument(model, versions, this.#chosen.cpu, this.#chosen.accelerator);
+}

@@ -1,0 +1,111 @@
+/**
+ * Lists the pages of its memory that a guest has written. A sandbox maps its snapshot's memory
+ * files copy-on-write, so its memory equals these files except for the written pages. The kernel
+ * tells which they are: they no longer belong to a file (Linux
+ * Documentation/admin-guide/mm/pagemap.rst). QEMU's own record of written pages, used for
+ * migration, is unsuitable: under TCG it misses some.
+ */
+import { open, stat, type FileHandle } from "node:fs/promises";
+import { basename } from "node:path";
+import { DamagedFile } from "../../../domain/index.ts";
+import {
+  MEMORY_FILES,
+  PAGE_BYTES,
+  type PageRun,
+  type SavedMemory,
+} from "../../memory/saved-memory.ts";
+import { readMaps, type FileMapping } from "../process/process-maps.ts";
+
+/** Flags in the upper half of a page's entry: in memory, on swap, in a file or shared. */
+const ENTRY = { present: 0x8000_0000, swapped: 0x4000_0000, file: 0x2000_0000 } as const;
+const ENTRY_BYTES = 8;
+
+export interface GuestMemory {
+  /** Where it begins in QEMU's process. */
+  readonly address: number;
+  readonly bytes: number;
+  /** How much of it is mapped from packs. */
+  readonly layerBytes: number;
+}
+
+export class WrittenPages {
+  readonly address: number;
+  readonly memoryPages: number;
+  readonly #pagemap: FileHandle;
+
+  private constructor({ address, bytes }: GuestMemory, pagemap: FileHandle) {
+    this.address = address;
+    this.memoryPages = bytes / PAGE_BYTES;
+    this.#pagemap = pagemap;
+  }
+
+  /** @throws Error when the process does not map that memory as a whole */
+  static async open(pid: number, memory: SavedMemory): Promise<WrittenPages> {
+    const found = await findGuestMemory(pid, memory);
+    return new WrittenPages(found, await open(`/proc/${pid}/pagemap`, "r"));
+  }
+
+  /** Lists the pages written until now, in their order. */
+  async list(): Promise<PageRun[]> {
+    const entries = new Uint32Array(this.memoryPages * 2);
+    const at = (this.address / PAGE_BYTES) * ENTRY_BYTES;
+    const { bytesRead } = await this.#pagemap.read(entries, 0, entries.byteLength, at);
+    // The file of a process that has ended is empty, as if no page had been written.
+    if (bytesRead !== entries.byteLength) throw new Error("the guest's pages could not be listed");
+    const runs: { readonly page: number; count: number }[] = [];
+    for (let page = 0; page < this.memoryPages; page++) {
+      if (!isWritten(entries[page * 2 + 1] ?? 0)) continue;
+      const last = runs.at(-1);
+      if (last !== undefined && last.page + last.count === page) last.count++;
+      else runs.push({ page, count: 1 });
+    }
+    return runs;
+  }
+
+  close(): Promise<void> {
+    return this.#pagemap.close();
+  }
+}
+
+/** A page of a file that the kernel is moving counts as swapped, which only costs a comparison. */
+const isWritten = (entry: number): boolean =>
+  (entry & ENTRY.swapped) !== 0 || ((entry & ENTRY.present) !== 0 && (entry & ENTRY.file) === 0);
+
+/** @throws Error when the process does not map that memory as a whole */
+export async function findGuestMemory(pid: number, memory: SavedMemory): Promise<GuestMemory> {
+  const [full, packs] = await Promise.all([
+    stat(memory.fullPath, { bigint: true }),
+    Promise.all(memory.packPaths.map((path) => stat(path, { bigint: true }))),
+  ]);
+  const packInodes = packs.map(({ ino }) => ino);
+  const mappings = readMaps(pid);
+  try {
+    return locateMemory(mappings, full.ino, packInodes, Number(full.size));
+  } catch (cause) {
+    throw new DamagedFile(memory.fullPath, "or one of its packs is not mapped as expected", cause);
+  }
+}
+
+/** @throws Error unless private mappings of these inodes fill one range of `bytes` */
+export function locateMemory(
+  all: readonly FileMapping[],
+  full: bigint,
+  packs: readonly bigint[],
+  bytes: number,
+): GuestMemory {
+  const mappings = all.filter(
+    ({ inode, path, isShared }) =>
+      // A library on another filesystem may have the same inode.
+      !isShared && [full, ...packs].includes(inode) && basename(path).startsWith(MEMORY_FILES.full),
+  );
+  const address = mappings[0]?.address ?? 0;
+  let [mapped, layerBytes] = [0, 0];
+  for (const one of mappings) {
+    if (one.address !== address + mapped || (one.inode === full && one.offset !== mapped)) break;
+    mapped += one.bytes;
+    if (one.inode !== full) layerBytes += one.bytes;
+  }
+  if (mapped === 0 || mapped !== bytes)
+    throw new Error("the guest's memory is not mapped as expected");
+  return { address, bytes, layerBytes };
+}

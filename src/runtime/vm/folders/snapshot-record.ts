@@ -1,0 +1,244 @@
+/** Snapshots of VMs on disk: the hypervisor's files, and the record that completes them. */
+import { stat } from "node:fs/promises";
+import { join } from "node:path";
+import { z } from "zod";
+import { type DriverSnapshot, guestSubnetSchema } from "../../../domain/index.ts";
+import { replaceFile } from "../../../system/durable.ts";
+import { keepOwner } from "../../../system/files/file-copy.ts";
+import { DISK_INDEX, listLayers, measureFiles, readDisk } from "../../disk/disk-folder.ts";
+import { flattenInPlace } from "../../disk/disk-transfer.ts";
+import { LayeredDisks } from "../../disk/layered-disks.ts";
+import { findRootfs } from "../../disk/rootfs-file.ts";
+import {
+  MEMORY_FILES,
+  listMemoryContent,
+  memoryFiles,
+  readSavedMemory,
+} from "../../memory/saved-memory.ts";
+import { assertSizes, readRecord, rootfsFrom, type ExpectedFile } from "./data-paths.ts";
+import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
+import { listSavedDisks } from "./saved-volumes.ts";
+import {
+  completeFolder,
+  guestSizeSchema,
+  incompleteSnapshot,
+  publishFolder,
+  SNAPSHOT_RECORD,
+} from "./snapshot-folders.ts";
+import { DISK_FOLDER, FLAT_DISK, PAUSED, snapshotDisk } from "./vm-folder.ts";
+import type { Hypervisor, SnapshotRecord, VmFormat } from "../hypervisor.ts";
+
+const recordSchema = z.object({
+  /** 3 with a layered disk. With a flat disk: 2 with a memory layer, 1 with one full file. */
+  format: z.literal([1, 2, 3]),
+  /** Digest of the full memory below the memory layer. */
+  memory_base: z.string().exactOptional(),
+  memory_mib: z.number(),
+  cpus: z.number(),
+  cpu: storedCpuSchema,
+  /** Size of the disk as the guest sees it. */
+  disk_bytes: z.number(),
+  volume_drives: storedDrivesSchema,
+  volume_bytes: z.array(z.number()).exactOptional(),
+  balloon: z.literal(true).exactOptional(),
+  subnet: guestSubnetSchema.exactOptional(),
+  online: guestSizeSchema.exactOptional(),
+  awaits_image: z.literal(true).exactOptional(),
+  rootfs_path: z.string(),
+  rootfs_bytes: z.number(),
+  /** File sizes, to detect a damaged snapshot. */
+  sizes: z.record(z.string(), z.number()),
+});
+
+/**
+ * A snapshot with volumes lists this file, which does not exist. After a downgrade, 0.3.0 therefore
+ * keeps the snapshot, but does not start the guest without its volumes.
+ */
+const VOLUMES_MARK = "volumes-need-release-0.4.0";
+/** Likewise, 0.3.0 does not start a guest in a network that lacks its addresses. */
+const SUBNET_MARK = "guest-subnet-needs-release-0.4.0";
+
+type Stored = z.infer<typeof recordSchema>;
+type Owner = Pick<Hypervisor, "format" | "layeredDisks">;
+
+/**
+ * Lists the files that a restore needs from the snapshot in `dir` besides its disk.
+ * @throws Error when the index of its memory layer is damaged
+ */
+export async function listStateFiles({ stateFiles }: VmFormat, dir: string) {
+  const memory = await readSavedMemory(dir);
+  const names = stateFiles.flatMap((name) =>
+    name === MEMORY_FILES.full ? memoryFiles(memory) : name,
+  );
+  return { names, memory };
+}
+
+const listVolumeFiles = (dir: string, volumeBytes: readonly number[] = []) =>
+  listSavedDisks(dir, { volumeBytes }).flatMap((disk) => readDisk(disk).files);
+
+/**
+ * Flushes the files in `dir` to the disk, and writes the record that completes them.
+ * @returns the disk space used, in bytes, not counting holes or a full memory that others have too
+ */
+export async function completeSnapshot(
+  { format, layeredDisks }: Owner,
+  dir: string,
+  { machine, diskBytes, rootfsPath, awaitsImage, volumeBytes }: SnapshotRecord,
+): Promise<number> {
+  const { names, memory } = await listStateFiles(format, dir);
+  const { layer } = memory;
+  const { content } = layeredDisks.deps;
+  const disk = readDisk(snapshotDisk(dir));
+  let bytes = measureFiles([...disk.files, ...listVolumeFiles(dir, volumeBytes)]);
+  const diskFiles = [...disk.files.map(({ name }) => name), DISK_INDEX, "."].map((name) =>
+    join(DISK_FOLDER, name),
+  );
+  await completeFolder(dir, [...names, ...diskFiles], SNAPSHOT_RECORD, async () => {
+    const sizes: Record<string, number> = {
+      ...(volumeBytes && { [VOLUMES_MARK]: 0 }),
+      ...(machine.subnet !== undefined && { [SUBNET_MARK]: 0 }),
+    };
+    for (const name of names) {
+      const found = await stat(join(dir, name));
+      sizes[name] = found.size;
+      // Two uses are those of this snapshot and of its sandbox, which has booted by itself. The
+      // full memory then counts too.
+      if (name !== MEMORY_FILES.linkedFull || content.countUses(found) <= 2)
+        bytes += found.blocks * 512;
+    }
+    return {
+      format: 3,
+      ...(volumeBytes && { volume_bytes: [...volumeBytes] }),
+      ...(layer && { memory_base: layer.fullDigest }),
+      memory_mib: machine.memoryMib,
+      cpus: machine.cpus,
+      cpu: machine.cpu,
+      disk_bytes: diskBytes,
+      volume_drives: [...machine.volumeDrives],
+      ...(machine.hasBalloon && { balloon: true }),
+      ...(machine.subnet !== undefined && { subnet: machine.subnet }),
+      ...(machine.online && { online: machine.online }),
+      ...(awaitsImage && { awaits_image: awaitsImage }),
+      rootfs_path: rootfsPath,
+      rootfs_bytes: (await findRootfs(rootfsPath)).sizeBytes,
+      sizes,
+    } satisfies Stored;
+  });
+  await Promise.all(
+    [...listLayers(disk), ...listMemoryContent(memory)].map((file) => content.add(file)),
+  );
+  return bytes;
+}
+
+/**
+ * Publishes the files in `workDir` as the snapshot in `dir`, replacing an earlier snapshot. Flushes
+ * the files to disk, writes the record, then renames the folder.
+ * @returns the disk space used, in bytes
+ */
+export async function publishSnapshot(
+  owner: Owner,
+  workDir: string,
+  dir: string,
+  record: SnapshotRecord,
+): Promise<number> {
+  const bytes = await completeSnapshot(owner, workDir, record);
+  await publishFolder(workDir, dir);
+  return bytes;
+}
+
+/** @throws DamagedFile */
+export const readSnapshot = async ({ dir }: Pick<DriverSnapshot, "dir">): Promise<SnapshotRecord> =>
+  fromStored(await parse(dir));
+
+function fromStored(record: Stored): SnapshotRecord {
+  return {
+    machine: {
+      memoryMib: record.memory_mib,
+      cpus: record.cpus,
+      cpu: record.cpu,
+      volumeDrives: record.volume_drives,
+      ...(record.balloon && { hasBalloon: true }),
+      ...(record.subnet !== undefined && { subnet: record.subnet }),
+      ...(record.online && { online: record.online }),
+    },
+    diskBytes: record.disk_bytes,
+    rootfsPath: record.rootfs_path,
+    ...(record.awaits_image && { awaitsImage: record.awaits_image }),
+    ...(record.volume_bytes && { volumeBytes: record.volume_bytes }),
+  };
+}
+
+/** @throws AppError snapshot_not_found when a file is missing or has changed its size */
+export async function readCompleteSnapshot(
+  format: VmFormat,
+  snapshot: Pick<DriverSnapshot, "dir" | "templateId" | "snapshotId">,
+): Promise<SnapshotRecord> {
+  return readIntactSnapshot(format, snapshot.dir).catch((cause: unknown) => {
+    throw incompleteSnapshot(snapshot, cause);
+  });
+}
+
+const parse = async (dir: string, mayBlock?: boolean) => {
+  const record = await readRecord(join(dir, SNAPSHOT_RECORD), recordSchema, mayBlock);
+  return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
+};
+
+function listExpected(
+  { stateFiles }: VmFormat,
+  dir: string,
+  { format, sizes, volume_bytes }: Stored,
+): ExpectedFile[] {
+  const names =
+    format === 1
+      ? [...stateFiles, FLAT_DISK]
+      : Object.keys(sizes).filter((name) => name !== VOLUMES_MARK && name !== SUBNET_MARK);
+  const disk =
+    format === 3
+      ? [...readDisk(snapshotDisk(dir)).files, ...listVolumeFiles(dir, volume_bytes)]
+      : [];
+  return [
+    ...names.map((name) => ({ path: join(dir, name), bytes: sizes[name] })),
+    ...disk.flatMap(({ path, bytes }) => (bytes === undefined ? [] : { path, bytes })),
+  ];
+}
+
+/** Gives a snapshot or a paused state a disk of one file. May be repeated. */
+export async function flattenSnapshotFolder(
+  disks: LayeredDisks,
+  dir: string,
+  signal?: AbortSignal,
+): Promise<void> {
+  const path = join(dir, SNAPSHOT_RECORD);
+  const record = await readRecord(path, recordSchema);
+  if (record.volume_bytes !== undefined)
+    throw new Error("no earlier release can use a snapshot with volumes: export or delete it");
+  if (record.subnet !== undefined)
+    throw new Error(
+      `no earlier release can run a guest with the range ${record.subnet}: delete it`,
+    );
+  const beforeRemoval = async () => {
+    const sizes = { ...record.sizes, [FLAT_DISK]: (await stat(join(dir, FLAT_DISK))).size };
+    const flat: Stored = { ...record, format: record.memory_base === undefined ? 1 : 2, sizes };
+    await replaceFile(path, `${JSON.stringify(flat)}\n`, { mode: 0o600, flush: "file-and-folder" });
+    await keepOwner(dir, path);
+  };
+  return flattenInPlace(disks, snapshotDisk(dir), { signal, beforeRemoval });
+}
+
+/** @throws DamagedFile when a file or the root filesystem is missing or has changed its size */
+export async function readIntactSnapshot(
+  format: VmFormat,
+  dir: string,
+  mayBlock?: boolean,
+): Promise<SnapshotRecord> {
+  const record = await parse(dir, mayBlock);
+  const rootfs = { path: record.rootfs_path, bytes: record.rootfs_bytes, isRootfs: true };
+  await assertSizes([...listExpected(format, dir, record), rootfs], mayBlock);
+  return fromStored(record);
+}
+
+/** @throws DamagedFile when a file of a sandbox's saved state is missing or has changed its size */
+export async function assertPausedState(format: VmFormat, vmDir: string): Promise<void> {
+  const dir = join(vmDir, PAUSED);
+  await assertSizes(listExpected(format, dir, await parse(dir)));
+}
