@@ -7,8 +7,40 @@ import { AppError } from "../base/errors.ts";
 /** Oldest and newest version of the protocols between nodes. */
 export const WIRE = { min: 1, max: 1 } as const;
 
-/** Level of the records that this release reads. */
-export const RECORD_LEVEL = 4;
+/** Level of the records and requests that this release reads. 0.3.0 to 0.5.0 have level 4. */
+export const RECORD_LEVEL = 5;
+
+/** The parts of a member's fact that show its release. */
+export interface MemberRelease {
+  readonly node_id: string;
+  readonly record_level?: number | undefined;
+  readonly features?: readonly string[] | undefined;
+}
+
+/** Reports whether a member has left 0.5.0 behind. Without its fact, that is not known. */
+export const isUpgraded = (fact: Pick<MemberRelease, "record_level"> | undefined): boolean =>
+  (fact?.record_level ?? 1) >= RECORD_LEVEL;
+
+/**
+ * Reports whether records may have a form that 0.5.0 would misread. Members that are down count
+ * too, and so does a new member until its fact arrives.
+ */
+export const areAllUpgraded = (
+  members: { others(): readonly string[] },
+  nodes: { get(nodeId: string): MemberRelease | undefined },
+): boolean => members.others().every((nodeId) => isUpgraded(nodes.get(nodeId)));
+
+/**
+ * Refuses what 0.5.0 would ignore or misread, if one of these members runs it.
+ * @param subject such as `hiding the guest's loopback`
+ * @throws AppError upgrade_incomplete
+ */
+export function assertUpgraded(facts: readonly MemberRelease[], subject: string): void {
+  const nodes = facts.filter((fact) => !isUpgraded(fact)).map(({ node_id }) => node_id);
+  if (nodes.length === 0) return;
+  const text = `${subject} needs 0.6.0: upgrade ${nodes.join(", ")}`;
+  throw new AppError("upgrade_incomplete", text, { meta: { nodes } });
+}
 
 /** Each node publishes this list. 0.5.0 takes a member that lacks an entry for an earlier release. */
 export const FEATURES = [
