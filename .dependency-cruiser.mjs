@@ -64,6 +64,17 @@ const LAYERS = {
   ],
 };
 
+/** The packages that the domain may import, besides node:path/posix. They do no I/O. */
+const PURE_PACKAGES = [
+  "csv-stringify",
+  "es-toolkit",
+  "fastest-levenshtein",
+  "ipaddr\\.js",
+  "p-defer",
+  "shlex",
+  "zod",
+];
+
 /** Matches these folders and files of `parent`. */
 const toPattern = (parent, names) =>
   `^src/${parent}/(${names.join("|").replaceAll(".", "\\.")})(/|$)`;
@@ -130,7 +141,10 @@ export default {
       name: "domain-is-pure",
       severity: "error",
       from: { path: "^src/domain/" },
-      to: { dependencyTypes: ["core", "npm"], pathNot: "node_modules/zod" },
+      to: {
+        dependencyTypes: ["core", "npm"],
+        pathNot: [`node_modules/(${PURE_PACKAGES.join("|")})/`, "^(node:)?path/posix$"],
+      },
     },
     {
       name: "across-folders-through-index",
