@@ -10,7 +10,7 @@ import { verifyImage } from "../../src/images/ext4/verify.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { leftovers } from "../support/leftovers.ts";
-import { measurePacks } from "../support/packs.ts";
+import { measurePacks, openPackingStore } from "../support/packs.ts";
 
 const TEXT = randomBytes(1024 ** 2).toString("hex");
 const daemons: TestDaemon[] = [];
@@ -43,6 +43,13 @@ const READ = [
   `busybox tail -c ${TEXT.length + 1} /www/cgi-bin/text | busybox md5sum`,
 ];
 const SUM = hash("md5", `${TEXT}\n`);
+
+/** Leaves the images of a stopped daemon as whole files, as 0.3.0 has stored them. */
+async function unpackImages(on: TestDaemon): Promise<void> {
+  const { packed } = await openPackingStore(on.dataDir);
+  for (const digest of packed.list()) await packed.unpack(digest, {});
+  await packed.collect({});
+}
 
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-packed-"));
@@ -99,10 +106,10 @@ it.each(["bundle", "backup"])("gives a packed image to another cluster in a %s",
   await other.remove();
 });
 
-it("unpacks an image into a whole file, and packs it again across a kill", async () => {
+it("packs an image's whole file across a kill", async () => {
   await cli(node, "run", "-d", "--name", "reader", "tools");
   await node.stop();
-  expect(await cli(node, "guest", "unpack-images")).toContain(hex());
+  await unpackImages(node);
   expect((await verifyImage(wholeFile(node))).digest).toBe(artifact["digest"]);
   expect(measurePacks(join(node.dataDir, "artifacts/chunks"))).toBe(0);
 
@@ -123,7 +130,7 @@ it("packs the file under a running and a paused sandbox of a booted template", a
   // This sandbox keeps the next daemon from packing the file at once.
   await cli(other, "run", "-d", "booted");
   await other.stop();
-  await cli(other, "guest", "unpack-images");
+  await unpackImages(other);
   await other.start();
   for (const name of ["running", "paused"]) await cli(other, "run", "-d", "--name", name, "booted");
   await cli(other, "sandbox", "pause", "paused");

@@ -33,9 +33,7 @@ test("commands find a user's daemon in the home folder without a flag", async ()
     (response) => response.pipe(process.stdout))`;
   expect(await ann(`node -e '${list}'`)).toBe("[]");
   await expect(ann("templatecenter guest info")).rejects.toThrow(`${OWN}/guest`);
-  await expect(ann("templatecenter guest flatten-disks")).rejects.toThrow(`uses ${OWN};`);
   expect(await ann("templatecenter daemon stop")).toBe("the daemon has stopped");
-  await ann("templatecenter guest flatten-disks");
 
   await root(`install -d -m 777 ${SYSTEM}`);
   expect(await ann(START)).toContain(`${OWN}/daemon.log`);

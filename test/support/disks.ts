@@ -9,12 +9,18 @@ import { createCheckpointFiles } from "../../src/daemon/host/effects/checkpoint-
 import { realClock } from "../../src/system/clock.ts";
 import { realRandom } from "../../src/system/random.ts";
 import { volumeFileSystem } from "../../src/images/volume-image.ts";
-import { readDisk, type DiskEntry, type DiskLocation } from "../../src/runtime/disk/disk-folder.ts";
+import {
+  readDisk,
+  removeDiskFolder,
+  type DiskEntry,
+  type DiskLocation,
+} from "../../src/runtime/disk/disk-folder.ts";
 import type { DiskFile } from "../../src/runtime/disk/file-reader.ts";
 import { readLayerManifest, type DiskIo } from "../../src/runtime/disk/layer-file.ts";
 import { LayeredDisks } from "../../src/runtime/disk/layered-disks.ts";
+import { mergeToRaw } from "../../src/runtime/disk/merge-files.ts";
 import { NodeLocks } from "../../src/runtime/disk/shared-locks.ts";
-import { createVolumeImages } from "../../src/runtime/disk/volume-images.ts";
+import { createVolumeImages, volumeDisk } from "../../src/runtime/disk/volume-images.ts";
 import { toReadOnlyNode } from "../../src/runtime/qemu/drives/block-nodes.ts";
 import { listExtents } from "../../src/system/files/file-extents.ts";
 import { snapshotDisk } from "../../src/runtime/vm/folders/vm-folder.ts";
@@ -68,6 +74,13 @@ export async function writeToDisk(
 ): Promise<void> {
   const { files } = await disks.update(location, (disk) => disks.withOverlay(disk));
   execFileSync("qemu-io", [...commands.flatMap((one) => ["-c", one]), toQemuImage(files)]);
+}
+
+/** Replaces a volume's layers by the raw image at `path` that 0.2.0 would have stored. */
+export async function makeRawVolume(disks: LayeredDisks, path: string): Promise<void> {
+  const location = volumeDisk(path);
+  await disks.read(location, (disk) => mergeToRaw(disks.deps, disk, path, "new"));
+  await removeDiskFolder(location.dir);
 }
 
 /** Lists the files of a disk, from the top. @param dir that of a sandbox or snapshot */

@@ -1,14 +1,9 @@
-/** `templatecenter guest`: the kernel and initramfs that guests boot, and their saved memory. */
+/** `templatecenter guest`: the kernel and initramfs that guests boot. */
 import { dirname, resolve } from "node:path";
 import type { Command } from "commander";
 import { AppError } from "../../domain/core.ts";
 import type { Log } from "../../domain/index.ts";
-import {
-  commandDataDir,
-  daemonDataDir,
-  namedDataDir,
-  userDataDir,
-} from "../../system/data-folder.ts";
+import { daemonDataDir, namedDataDir, userDataDir } from "../../system/data-folder.ts";
 import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../daemon/host/guest-folder.ts";
 import type { CliIo } from "../../client/api/io.ts";
@@ -90,39 +85,6 @@ export function registerGuest(program: Command, io: CliIo): void {
       };
       show(await installGuestAssets(deps), options.json);
     });
-  const convertData =
-    (name: "expandAll" | "flattenAll" | "unpackAll") => async (_: object, command: Command) => {
-      const dataDir = namedDir(command) ?? commandDataDir(io.env);
-      const { expandAll, flattenAll, unpackAll } = await import("./whole-files.ts");
-      await { expandAll, flattenAll, unpackAll }[name](resolve(dataDir), io);
-    };
-  guest
-    .command("expand-memory")
-    .description("turn memory layers into full files, while the daemon is stopped")
-    .addHelpText(
-      "after",
-      "\nStop the daemon first. Prints the folder of each snapshot and paused sandbox that it has" +
-        "\nchanged. Each of them then takes as much disk as its guest has used memory.",
-    )
-    .action(convertData("expandAll"));
-  guest
-    .command("flatten-disks")
-    .description("turn disk layers into one file for each disk, while the daemon is stopped")
-    .addHelpText(
-      "after",
-      "\nPause or stop the sandboxes, and stop the daemon first. Prints each disk that it has" +
-        "\nchanged. Snapshots and forks then no longer share the space of their disks.",
-    )
-    .action(convertData("flattenAll"));
-  guest
-    .command("unpack-images")
-    .description("turn the images in the chunk store into whole files, while the daemon is stopped")
-    .addHelpText(
-      "after",
-      "\nStop the daemon first. Prints the folder of each image that it has changed. Images then no" +
-        "\nlonger share their space, until the daemon starts and packs them again.",
-    )
-    .action(convertData("unpackAll"));
   guest
     .command("info")
     .description("show what is installed")

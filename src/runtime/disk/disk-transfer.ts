@@ -1,18 +1,14 @@
 /**
  * The forms in which a disk leaves this node: its layers, numbered from the top, or one flat file
- * for bundles, backups and `guest flatten-disks`.
+ * for bundles and backups.
  */
-import { rm, stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { stat } from "node:fs/promises";
 import { DamagedFile, allEnded, type FileManifest, type SandboxFile } from "../../domain/index.ts";
-import { syncFolder } from "../../system/durable.ts";
-import { keepOwner, linkOrCopy } from "../../system/files/file-copy.ts";
+import { linkOrCopy } from "../../system/files/file-copy.ts";
 import {
   isLayer,
   isOverlay,
   listLayers,
-  readDisk,
-  removeDiskFolder,
   toLayerEntry,
   type Disk,
   type DiskEntry,
@@ -22,8 +18,7 @@ import { FileReader } from "./file-reader.ts";
 import { DamagedLayer, parseLayerName, readLayerManifest, type DiskIo } from "./layer-file.ts";
 import { deriveSalt } from "./layer-merges.ts";
 import { LayeredDisks } from "./layered-disks.ts";
-import { mergeToLayer, mergeToRaw } from "./merge-files.ts";
-import { writeOverlay } from "./qcow2.ts";
+import { mergeToLayer } from "./merge-files.ts";
 
 type NamedFile = Pick<SandboxFile, "name" | "path">;
 
@@ -96,40 +91,4 @@ export async function parseFlatLayer(
   if (layer !== undefined && layer.digest === (await io.readManifest(path)).digest)
     return toLayerEntry(path, layer);
   return { ...file, bytes: (await stat(path)).size };
-}
-
-/**
- * Replaces the disk's folder by the files that an earlier release would have. The folder decides
- * until it is gone, so an interrupted call can be repeated.
- * @param beforeRemoval called when both forms exist
- */
-export async function flattenInPlace(
-  disks: LayeredDisks,
-  location: DiskLocation,
-  {
-    signal,
-    beforeRemoval,
-  }: { signal?: AbortSignal | undefined; beforeRemoval?: () => Promise<void> } = {},
-): Promise<void> {
-  if (readDisk(location).isFlat === true) return;
-  await disks.check(location);
-  for (const { path } of location.flatFiles) await rm(path, { force: true });
-  const needed = location.flatFiles.filter(({ isOptional }) => isOptional !== true);
-  for (const [at, { path, kind }] of needed.entries()) {
-    try {
-      if (kind === "raw")
-        await disks.read(location, (disk) =>
-          mergeToRaw(disks.deps, { ...disk, signal }, path, "new"),
-        );
-      else if (at === needed.length - 1) await writeFlatLayer(disks, location, path, signal);
-      else await writeOverlay(path, readDisk(location).sizeBytes);
-    } catch (error) {
-      await rm(path, { force: true });
-      throw error;
-    }
-    await keepOwner(location.dir, path);
-    await allEnded([path, dirname(path)].map(syncFolder));
-  }
-  await beforeRemoval?.();
-  await removeDiskFolder(location.dir);
 }

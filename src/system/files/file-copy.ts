@@ -1,14 +1,5 @@
 /** Copies large files with as little extra disk space as the filesystem allows. */
-import {
-  type FileHandle,
-  chown,
-  constants,
-  copyFile,
-  link,
-  open,
-  rm,
-  stat,
-} from "node:fs/promises";
+import { type FileHandle, constants, copyFile, link, open, rm } from "node:fs/promises";
 import type { Extent } from "../../domain/index.ts";
 import { commitFile, writeExactly } from "../durable.ts";
 import { listExtents } from "./file-extents.ts";
@@ -93,10 +84,4 @@ export async function linkOrCopy(from: string, to: string): Promise<void> {
       await rm(scratch, { force: true });
     }
   }
-}
-
-/** Gives a new file the owner of a folder: an operator may work as root in the daemon's folders. */
-export async function keepOwner(dir: string, path: string): Promise<void> {
-  const { uid, gid } = await stat(dir);
-  if (uid !== process.getuid?.()) await chown(path, uid, gid);
 }

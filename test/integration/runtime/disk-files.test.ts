@@ -14,18 +14,21 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { BINARIES } from "../../../scripts/lib/native.mjs";
 import { listLayers, measureFiles, readDisk } from "../../../src/runtime/disk/disk-folder.ts";
-import {
-  flattenInPlace,
-  parseFlatLayer,
-  writeFlatLayer,
-} from "../../../src/runtime/disk/disk-transfer.ts";
+import { parseFlatLayer, writeFlatLayer } from "../../../src/runtime/disk/disk-transfer.ts";
 import { layerName } from "../../../src/runtime/disk/layer-file.ts";
 import { commitMerge, prepareMerge } from "../../../src/runtime/disk/layer-merges.ts";
 import { CLUSTER, emptyOverlay, writeOverlay } from "../../../src/runtime/disk/qcow2.ts";
 import { sealOverlay } from "../../../src/runtime/disk/seal-overlay.ts";
 import { volumeDisk } from "../../../src/runtime/disk/volume-images.ts";
 import { errorText, type StoredFile } from "../../../src/domain/index.ts";
-import { createDisks, damageText, diskIo, toQemuImage, writeToDisk } from "../../support/disks.ts";
+import {
+  createDisks,
+  damageText,
+  diskIo,
+  makeRawVolume,
+  toQemuImage,
+  writeToDisk,
+} from "../../support/disks.ts";
 
 const MIB = 1_048_576;
 /** Has three tables, and ends within a cluster. */
@@ -104,8 +107,8 @@ test("a merge shows the topmost layer of each cluster, and forks share its resul
   await merge(at("fork"));
   expect(statSync(files(at("fork"))[0]!.path).ino).toBe(statSync(files()[0]!.path).ino);
 
-  // A flat disk, as 0.2.0 and `guest flatten-disks` leave it.
-  await flattenInPlace(disks, at("fork"));
+  // A flat disk, as 0.2.0 has left it.
+  await makeRawVolume(disks, join(dir, "fork"));
   expect(run("compare", "-F", "raw", toQemuImage(files()), join(dir, "fork"))).toContain(
     "identical",
   );

@@ -7,8 +7,6 @@ import { readDroppedPages } from "../../../src/runtime/qemu/memory/layer-plan.ts
 import { readMaps } from "../../../src/runtime/qemu/process/process-maps.ts";
 import { backingFile } from "../../../src/runtime/vm/folders/vm-folder.ts";
 import { errorText } from "../../../src/domain/index.ts";
-import { buildExecutable } from "../../support/build.ts";
-import { runCli } from "../../support/daemon.ts";
 import { listDiskFiles } from "../../support/disks.ts";
 import { fetchState } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
@@ -105,29 +103,6 @@ test("a damaged layer or another base is refused, and the sandbox stays paused",
     fs.renameSync(join(on.short, "intact"), path);
   }
   expect((await fetchState(await resume(on, "two"))).note).toBe("kept");
-});
-
-test("`guest expand-memory` turns layers into full files, and keeps a damaged layer", async () => {
-  await fetchState(await on.restore("back"), "expanded");
-  const snapshot = await on.take("back", "snap-back");
-  await pause(on, "back");
-  fs.mkdirSync(join(on.dataDir, "catalog"));
-  const main = await buildExecutable();
-  const expand = () => runCli(main, ["guest", "expand-memory", "--data-dir", on.dataDir]);
-  const index = join(on.sandboxDir("back"), "paused/memory.layer");
-  fs.renameSync(index, join(on.short, "index"));
-  const failed = await expand();
-  expect(failed.stdout).toBe(`${snapshot.dir}\n`);
-  expect(failed.stderr).toContain("sandboxes/back/paused/memory.layer is missing");
-  fs.renameSync(join(on.short, "index"), index);
-  const stdout = `${on.sandboxDir("back")}\n`;
-  expect(await expand()).toEqual({ code: 0, stdout, stderr: "" });
-  for (const dir of [snapshot.dir, join(on.sandboxDir("back"), "paused")]) {
-    expect(fs.readdirSync(dir).sort()).toEqual(["disk", "memory", "snapshot.json", "state"]);
-    expect(fs.readFileSync(join(dir, "snapshot.json"), "utf8")).toContain('"memory":134217728');
-  }
-  expect(await on.driver.verifySnapshot(snapshot)).toBeUndefined();
-  expect((await fetchState(await resume(on, "back"))).note).toBe("expanded");
 });
 
 test("a layer outlives its template, and is exported as one file that leaves nothing behind", async () => {

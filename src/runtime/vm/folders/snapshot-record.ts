@@ -3,11 +3,7 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { type DriverSnapshot, guestSubnetSchema } from "../../../domain/index.ts";
-import { replaceFile } from "../../../system/durable.ts";
-import { keepOwner } from "../../../system/files/file-copy.ts";
 import { DISK_INDEX, listLayers, measureFiles, readDisk } from "../../disk/disk-folder.ts";
-import { flattenInPlace } from "../../disk/disk-transfer.ts";
-import { LayeredDisks } from "../../disk/layered-disks.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import {
   MEMORY_FILES,
@@ -50,13 +46,8 @@ const recordSchema = z.object({
   sizes: z.record(z.string(), z.number()),
 });
 
-/**
- * A snapshot with volumes lists this file, which does not exist. After a downgrade, 0.3.0 therefore
- * keeps the snapshot, but does not start the guest without its volumes.
- */
-const VOLUMES_MARK = "volumes-need-release-0.4.0";
-/** Likewise, 0.3.0 does not start a guest in a network that lacks its addresses. */
-const SUBNET_MARK = "guest-subnet-needs-release-0.4.0";
+/** Records of 0.4.0 and 0.5.0 may list these names among their sizes, although no such file exists. */
+const MARKS = ["volumes-need-release-0.4.0", "guest-subnet-needs-release-0.4.0"];
 
 type Stored = z.infer<typeof recordSchema>;
 type Owner = Pick<Hypervisor, "format" | "layeredDisks">;
@@ -94,10 +85,7 @@ export async function completeSnapshot(
     join(DISK_FOLDER, name),
   );
   await completeFolder(dir, [...names, ...diskFiles], SNAPSHOT_RECORD, async () => {
-    const sizes: Record<string, number> = {
-      ...(volumeBytes && { [VOLUMES_MARK]: 0 }),
-      ...(machine.subnet !== undefined && { [SUBNET_MARK]: 0 }),
-    };
+    const sizes: Record<string, number> = {};
     for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
@@ -191,7 +179,7 @@ function listExpected(
   const names =
     format === 1
       ? [...stateFiles, FLAT_DISK]
-      : Object.keys(sizes).filter((name) => name !== VOLUMES_MARK && name !== SUBNET_MARK);
+      : Object.keys(sizes).filter((name) => !MARKS.includes(name));
   const disk =
     format === 3
       ? [...readDisk(snapshotDisk(dir)).files, ...listVolumeFiles(dir, volume_bytes)]
@@ -200,29 +188,6 @@ function listExpected(
     ...names.map((name) => ({ path: join(dir, name), bytes: sizes[name] })),
     ...disk.flatMap(({ path, bytes }) => (bytes === undefined ? [] : { path, bytes })),
   ];
-}
-
-/** Gives a snapshot or a paused state a disk of one file. May be repeated. */
-export async function flattenSnapshotFolder(
-  disks: LayeredDisks,
-  dir: string,
-  signal?: AbortSignal,
-): Promise<void> {
-  const path = join(dir, SNAPSHOT_RECORD);
-  const record = await readRecord(path, recordSchema);
-  if (record.volume_bytes !== undefined)
-    throw new Error("no earlier release can use a snapshot with volumes: export or delete it");
-  if (record.subnet !== undefined)
-    throw new Error(
-      `no earlier release can run a guest with the range ${record.subnet}: delete it`,
-    );
-  const beforeRemoval = async () => {
-    const sizes = { ...record.sizes, [FLAT_DISK]: (await stat(join(dir, FLAT_DISK))).size };
-    const flat: Stored = { ...record, format: record.memory_base === undefined ? 1 : 2, sizes };
-    await replaceFile(path, `${JSON.stringify(flat)}\n`, { mode: 0o600, flush: "file-and-folder" });
-    await keepOwner(dir, path);
-  };
-  return flattenInPlace(disks, snapshotDisk(dir), { signal, beforeRemoval });
 }
 
 /** @throws DamagedFile when a file or the root filesystem is missing or has changed its size */

@@ -14,7 +14,6 @@ import {
 import { realClock } from "../../../../../src/system/clock.ts";
 import { realFolders } from "../../../../../src/daemon/host/effects/folders.ts";
 import { readDisk } from "../../../../../src/runtime/disk/disk-folder.ts";
-import { flattenInPlace } from "../../../../../src/runtime/disk/disk-transfer.ts";
 import { readFirstCluster } from "../../../../../src/runtime/disk/merge-files.ts";
 import { volumeDisk } from "../../../../../src/runtime/disk/volume-images.ts";
 import {
@@ -24,7 +23,7 @@ import {
   type VolumeImages,
 } from "../../../../../src/domain/index.ts";
 import type { Members } from "../../../../../src/gossip/index.ts";
-import { createDisks, diskIo, writeToDisk } from "../../../../support/disks.ts";
+import { createDisks, diskIo, makeRawVolume, writeToDisk } from "../../../../support/disks.ts";
 import { recordingLog } from "../../../../support/source-ports.ts";
 import { DAMAGES, makeUnreadable } from "../../../../support/file-damage.ts";
 
@@ -171,7 +170,7 @@ test("a refused request changes nothing, and says why", async () => {
   await expect(resize(64 * MIB + 1)).rejects.toMatchObject({ code: "quota_exceeded" });
   // Only the raw images of 0.2.0 need space for a copy.
   for (const path of [image("data"), join(dir, "snapshots/data:one.ext4")])
-    await flattenInPlace(disks, volumeDisk(path));
+    await makeRawVolume(disks, path);
   limits = { quota: Infinity, free: 0 };
   for (const request of [() => snapshot("two"), () => rollback("one"), () => copy("data:one")]) {
     await expect(request()).rejects.toMatchObject({ code: "disk_space_low" });
