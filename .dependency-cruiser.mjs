@@ -75,6 +75,18 @@ const PURE_PACKAGES = [
   "zod",
 ];
 
+/**
+ * The files through which old data enters, and the only ones that may import `src/migrations`. All
+ * other code knows only today's formats.
+ */
+const ENTRANCES = [
+  // The data folder.
+  "daemon/start/state.ts",
+  // Backups, bundles and buckets.
+  // Peers.
+  // The conversions that wait for the use of a sandbox.
+];
+
 /** Matches these folders and files of `parent`. */
 const toPattern = (parent, names) =>
   `^src/${parent}/(${names.join("|").replaceAll(".", "\\.")})(/|$)`;
@@ -135,6 +147,21 @@ export default {
       from: { path: "^src/daemon/" },
       to: { path: "^src/(cli|client)/" },
     },
+    only(
+      "migrations",
+      ["migrations", "storage", "formats", "system", "domain"],
+      "migrations reach guests and control through ports",
+    ),
+    {
+      name: "migrations-at-entrances",
+      comment: "old data is converted where it enters; see ENTRANCES",
+      severity: "error",
+      from: {
+        path: "^src/",
+        pathNot: ["^src/migrations/", ...ENTRANCES.map((file) => `^src/${file}$`)],
+      },
+      to: { path: "^src/migrations/" },
+    },
     only("ui", ["ui", "domain"], "ui knows the domain only"),
     only("system/work", ["system/work", "domain"], "the simulation runs the work queue"),
     {
@@ -155,7 +182,7 @@ export default {
     {
       name: "siblings-through-index",
       severity: "error",
-      from: { path: "^src/(cli|daemon|runtime)/" },
+      from: { path: "^src/(cli|daemon|migrations|runtime)/" },
       to: {
         path: "^src/(storage|gossip|ui)/",
         pathNot: "^src/(storage|gossip|ui)/index\\.ts$",

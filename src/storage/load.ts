@@ -10,17 +10,6 @@ import { checkSchema, putJson } from "./schema.ts";
 import { SPACES, TABLE_SPACES, parseEntryKey, spaceKey, spaceRange } from "./spaces.ts";
 
 const CEILING_KEY = spaceKey(SPACES.meta, "sequence-ceiling");
-/**
- * Every release raises the ceiling when it opens the catalog, but 0.2.0 does not write this copy.
- * So the two rows differ after a downgrade.
- */
-const CEILING_COPY_KEY = spaceKey(SPACES.meta, "sequence-ceiling-copy");
-
-/**
- * Row of the `setting` table with the names of the migrations that have run. It is removed after a
- * downgrade, because the earlier release has written its own formats again.
- */
-export const MIGRATIONS_DONE = "migrations";
 
 /**
  * Sequences are reserved in blocks of this size. Those below the stored ceiling may have been used
@@ -35,8 +24,7 @@ export interface LoadedCatalog {
   readonly ceiling: number;
 }
 
-export const ceilingOperations = (ceiling: number): Operation[] =>
-  [CEILING_KEY, CEILING_COPY_KEY].map((key) => putJson(key, ceiling));
+export const ceilingOperations = (ceiling: number): Operation[] => [putJson(CEILING_KEY, ceiling)];
 
 export const nextCeiling = (sequence: number): number => sequence + SEQUENCE_BLOCK;
 
@@ -115,9 +103,6 @@ export async function loadCatalog(
     const one = { entry, sequence: ++sequence };
     repairs.push(...changeOperations(one, held.get(entry)?.sequence));
     held.set(one);
-  }
-  if ((await database.get(CEILING_COPY_KEY)) !== (await database.get(CEILING_KEY))) {
-    repairs.push({ type: "del", key: spaceKey(TABLE_SPACES.setting, MIGRATIONS_DONE) });
   }
   const ceiling = nextCeiling(sequence);
   await database.batch([...repairs, ...ceilingOperations(ceiling)], { sync: true });

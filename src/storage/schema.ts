@@ -1,14 +1,11 @@
-/**
- * Checks and writes the catalog's schema row. Releases before 0.3.0 would delete volumes that have
- * layers. They refuse a row that names an unknown feature, and print that row.
- */
+/** Checks and raises the catalog's version, which is also the version of the whole data folder. */
 import { jsonCodec, tooNew } from "./codec.ts";
 import { levelDatabase, type Database, type Operation } from "./database.ts";
 import { SPACES, TABLE_SPACES, spaceKey } from "./spaces.ts";
 
 const SCHEMA_KEY = spaceKey(SPACES.meta, "schema");
-const VERSION = 1;
-const SCHEMA = `${VERSION} with disk layers: install the newer release again`;
+/** Raise it with the first migration after a release, so that the release refuses the result. */
+const VERSION = 2;
 
 /**
  * Row of the `setting` table that a new catalog starts with. It means that files found in the data
@@ -28,14 +25,15 @@ export const putJson = (key: string, value: unknown): Operation => ({
  */
 export async function checkSchema(database: Database): Promise<Operation[]> {
   const text = await database.get(SCHEMA_KEY);
-  const schema = text === undefined ? VERSION : jsonCodec.decode(text);
-  const hasFeatures = typeof schema === "string" && schema.startsWith(`${VERSION} with `);
-  if (schema !== VERSION && !hasFeatures)
-    throw tooNew("the catalog", JSON.stringify(schema), VERSION);
+  const stored = text === undefined ? VERSION : jsonCodec.decode(text);
+  // A description may follow the number.
+  const version = typeof stored === "string" ? Number.parseInt(stored, 10) : stored;
+  const isKnown = typeof version === "number" && version <= VERSION;
+  if (!isKnown) throw tooNew("the catalog", JSON.stringify(stored), VERSION);
   const operations: Operation[] = [];
   if (text === undefined)
     operations.push(putJson(spaceKey(TABLE_SPACES.setting, PREEXISTING_FILES), null));
-  return [...operations, putJson(SCHEMA_KEY, SCHEMA)];
+  return [...operations, putJson(SCHEMA_KEY, VERSION)];
 }
 
 /**

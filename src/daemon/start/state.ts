@@ -93,7 +93,7 @@ import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from
 import { assertKnownFormats } from "./formats.ts";
 import { followCertificates } from "../../system/certificates.ts";
 import { isolatesGuests, markNewDataFolder } from "../host/guest-network.ts";
-import { migrate } from "./migrations/migrate.ts";
+import { migrateDataFolder } from "../../migrations/data-folder.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 import { createCatchUp } from "../control/records/catch-up.ts";
@@ -273,7 +273,7 @@ export async function openState(
     random,
   });
   opened.push(() => catalog.close());
-  await migrate(catalog, log);
+  await migrateDataFolder({ dataDir, catalog, log });
   await spareSpace.keep();
   const preexisting = await openPreexistingFiles(catalog, dataDir, log);
   // Everything is kept until the first refresh, which precedes the first removal.

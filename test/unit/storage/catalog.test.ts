@@ -38,12 +38,12 @@ describe("record codec", () => {
 describe("catalog", () => {
   it("refuses a catalog from a newer version", async () => {
     const database = memoryDatabase();
-    await database.batch([{ type: "put", key: "00!schema", value: "1:2" }], { sync: true });
+    await database.batch([{ type: "put", key: "00!schema", value: "1:3" }], { sync: true });
     await expect(openOver(database)).rejects.toMatchObject({ code: "catalog_too_new" });
   });
 
   it.each([1, "1 with access tokens, paused sandboxes: install the newer release again"])(
-    "gives a catalog with the schema %s one that only releases before 0.3.0 refuse",
+    "raises the version of a catalog with the schema %s",
     async (schema) => {
       const database = memoryDatabase();
       await database.batch(
@@ -51,9 +51,7 @@ describe("catalog", () => {
         { sync: true },
       );
       const catalog = await openOver(database);
-      expect(await database.get("00!schema")).toBe(
-        '1:"1 with disk layers: install the newer release again"',
-      );
+      expect(await database.get("00!schema")).toBe("1:2");
       await catalog.close();
     },
   );

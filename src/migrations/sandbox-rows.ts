@@ -1,11 +1,12 @@
 /** Migrations of the local rows about sandboxes. */
-import { LIMITS, type Catalog } from "../../../domain/index.ts";
+import { LIMITS } from "../domain/index.ts";
+import type { DataFolder } from "./migration.ts";
 
 /**
  * 0.1.0 kept records of deleted sandboxes of any size, which may not fit into the heap together.
  * Drops the largest records until the rest is within the limit.
  */
-export async function dropOversizedEnded(catalog: Catalog): Promise<void> {
+export async function dropOversizedEnded({ catalog }: DataFolder): Promise<void> {
   const settings = catalog.table("setting");
   const rows: { key: string; bytes: number }[] = [];
   for await (const [key, row] of settings.range({ prefix: "ended-sandbox/" })) {
@@ -23,7 +24,7 @@ export async function dropOversizedEnded(catalog: Catalog): Promise<void> {
  * The first release knows no tokens. After a downgrade to it, it left those of the sandboxes that
  * it deleted, and may have given their ids to other sandboxes, which must not inherit the tokens.
  */
-export async function dropStrayTokens(catalog: Catalog): Promise<void> {
+export async function dropStrayTokens({ catalog }: DataFolder): Promise<void> {
   const prefix = "sandbox-tokens/";
   const settings = catalog.table("setting");
   for await (const [key] of settings.range({ prefix })) {

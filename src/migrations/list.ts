@@ -1,0 +1,8 @@
+/** The migrations of a data folder, in the order in which they run. Add new ones at the end. */
+import type { Migration } from "./migration.ts";
+import { dropOversizedEnded, dropStrayTokens } from "./sandbox-rows.ts";
+
+export const MIGRATIONS: readonly Migration[] = [
+  { number: 1, name: "drop-oversized-ended", run: dropOversizedEnded },
+  { number: 2, name: "drop-stray-tokens", run: dropStrayTokens },
+];
