@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 
 const isolated = (...argv) => {
   const script = 'ip link set lo up && exec "$@"';
-  const options = { stdio: "inherit" };
+  const options = /** @type {const} */ ({ stdio: "inherit" });
   return spawnSync("unshare", ["--net", "sh", "-c", script, "sh", ...argv], options).status ?? 1;
 };
 const vitest = [

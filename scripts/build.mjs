@@ -10,7 +10,9 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /** Collects the licence texts of the packages that are bundled into the output. */
 function licences(packages) {
   const texts = packages.map((folder) => {
-    const { name, version, license } = JSON.parse(readFileSync(join(folder, "package.json")));
+    const { name, version, license } = JSON.parse(
+      readFileSync(join(folder, "package.json"), "utf8"),
+    );
     const files = readdirSync(folder).filter((file) => /^(licen[cs]e|notice|copying)/i.test(file));
     const own = files.sort().map((file) => readFileSync(join(folder, file), "utf8").trim());
     return [`${name} ${version} (${license})`, ...own].join("\n\n");

@@ -19,6 +19,7 @@ const OTHERS = [
 ];
 
 async function check(command) {
+  /** @type {import("node:child_process").SpawnOptions} */
   const options = { cwd: join(import.meta.dirname, ".."), stdio: ["ignore", "pipe", "ignore"] };
   const child = spawn("sh", ["-c", `${command} 2>&1`], options);
   const [output, [code]] = await Promise.all([text(child.stdout), once(child, "exit")]);

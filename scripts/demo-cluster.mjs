@@ -22,7 +22,11 @@ async function until(what, check, timeoutMs = 90_000) {
 
 class Node {
   constructor(main, name, dataDir, flags) {
-    Object.assign(this, { main, name, dataDir, flags, url: "", child: undefined });
+    this.main = main;
+    this.name = name;
+    this.dataDir = dataDir;
+    this.flags = flags;
+    this.url = "";
   }
 
   async start() {
@@ -38,7 +42,7 @@ class Node {
       if (!existsSync(path)) return undefined;
       const said = JSON.parse(readFileSync(path, "utf8"));
       const response =
-        said.pid === pid ? await fetch(`${said.url}/readyz`).catch(() => {}) : undefined;
+        said.pid === pid ? await fetch(`${said.url}/readyz`).catch(() => undefined) : undefined;
       return response?.ok ? said.url : undefined;
     });
   }

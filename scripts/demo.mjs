@@ -119,6 +119,7 @@ const ms = (value) => (value === undefined ? "-" : `${Math.round(value)} ms`);
 
 /** Names the accelerator, on which all the demo's times depend. */
 async function printDriver(url) {
+  /** @type {any} */
   const { items } = await (await fetch(`${url}/v1/doctor`)).json();
   const { detail, fix } = items.find(({ check }) => check === "driver");
   console.log(`  driver ${detail}`);
@@ -151,6 +152,7 @@ async function run() {
     headers: { "content-type": "application/json" },
     body: JSON.stringify({ template_id: template.template_id }),
   });
+  /** @type {any} */
   const sandbox = await response.json();
   if (!response.ok) throw new Error(`the sandbox did not start: ${JSON.stringify(sandbox)}`);
   sandboxId = sandbox.sandbox_id;

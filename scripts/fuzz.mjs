@@ -8,24 +8,29 @@ const USAGE = `usage: npm run fuzz -- [--minutes N] [--seed S] [--out FOLDER] [T
 /** Usual inputs take less than a millisecond. */
 const HANG_MS = 1_000;
 
+/** @returns {never} */
 function refuse(text) {
   console.error(`fuzz: ${text}\n${USAGE}`);
   process.exit(2);
 }
 
 function readArguments() {
-  const options = {
+  const options = /** @type {const} */ ({
     minutes: { type: "string", default: "1" },
     seed: { type: "string", default: String(Date.now()) },
     out: { type: "string", default: "fuzz-findings" },
     replay: { type: "boolean" },
-  };
+  });
   try {
     const { values, positionals: names } = parseArgs({ options, allowPositionals: true });
     if (!(Number(values.minutes) > 0)) refuse("--minutes needs a number above 0");
-    if (!values.replay) return { ...values, names };
+    if (!values.replay) return { ...values, names, cases: undefined };
     if (names.length === 0) refuse("--replay needs the file of a finding");
-    return { names: [], cases: names.map((file) => JSON.parse(readFileSync(file, "utf8"))) };
+    return {
+      ...values,
+      names: [],
+      cases: names.map((file) => JSON.parse(readFileSync(file, "utf8"))),
+    };
   } catch (error) {
     return refuse(error.message);
   }
@@ -39,7 +44,7 @@ if (unknown !== undefined) refuse(`there is no target ${unknown}; there are ${kn
 const supervisor = new fuzzer.Supervisor(await compileProgram("test/fuzz/thread.ts"), HANG_MS);
 
 if (cases === undefined) {
-  let endMs = performance.now() + minutes * 60_000;
+  let endMs = performance.now() + Number(minutes) * 60_000;
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => (endMs = 0));
   const targets = names.length === 0 ? known : names;
   console.log(`fuzzing ${targets.length} of ${known.length} targets: ${minutes} min, seed ${seed}`);

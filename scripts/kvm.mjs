@@ -40,6 +40,7 @@ const KEY_INTERVAL_MS = 500;
 function boot([program, args]) {
   const plain = ["-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio"];
   const monitored = ["-chardev", "socket,id=monitor,fd=3", "-mon", "monitor"];
+  /** @type {import("node:child_process").StdioOptions} */
   const stdio = ["ignore", "pipe", "inherit", "pipe"];
   const vm = spawn(program, [...plain, ...monitored, ...args], { stdio });
   const limit = setTimeout(() => {
@@ -47,7 +48,9 @@ function boot([program, args]) {
     vm.kill();
   }, LIMIT_MS);
   // A write fails when the host has just ended.
-  const monitor = vm.stdio[3].on("error", () => undefined).resume();
+  const monitor = /** @type {import("node:stream").Duplex} */ (vm.stdio[3])
+    .on("error", () => undefined)
+    .resume();
   const keys = setInterval(() => monitor.write("sendkey shift\n"), KEY_INTERVAL_MS);
   vm.on("exit", () => clearInterval(keys));
   let output = "";

@@ -27,8 +27,18 @@ export const SCENARIOS = [
 ];
 const CHUNK = 100;
 
-/** Runs `count` seeds, beginning with `first`. Stops at the first failure. */
-export async function runSeeds(scenario, first, count, { mutant, untilMs = 0 } = {}) {
+/** @typedef {{ scenario: string, seed: number, violation: string, trace: string[] }} Found */
+
+/**
+ * Runs `count` seeds, beginning with `first`. Stops at the first failure.
+ * @returns {Promise<{ ran: number, totals: Record<string, number>, found?: Found, traceHash?: number }>}
+ */
+export async function runSeeds(
+  scenario,
+  first,
+  count,
+  /** @type {{ mutant?: object, untilMs?: number }} */ { mutant, untilMs = 0 } = {},
+) {
   const main = await compileProgram("test/simulation/main.ts", { mutant });
   return new Promise((resolve, reject) => {
     // Gives short-lived objects more heap, because most of a simulated world becomes garbage
@@ -99,8 +109,10 @@ export async function runMutants(jobs, mutants) {
 export async function runFresh(scenarios, options, jobs) {
   const first = options.from;
   const until = options.minutes === undefined ? 0 : Date.now() + options.minutes * 60_000;
+  /** @type {Record<string, number>} */
   const totals = {};
   const ran = Object.fromEntries(scenarios.map((name) => [name, 0]));
+  /** @type {Found | undefined} */
   let failed;
   let chunk = 0;
   const worker = async () => {
@@ -129,8 +141,10 @@ export async function runFresh(scenarios, options, jobs) {
 /** Runs `count` random sequences of operations on whole daemons, each from its own seed. */
 async function runModel(first, count, jobs) {
   const chunk = Math.min(500, Math.ceil(count / jobs));
+  /** @type {Record<string, number>} */
   const totals = {};
   let begun = 0;
+  /** @type {Found | undefined} */
   let failed;
   const worker = async () => {
     while (failed === undefined && begun < count) {
@@ -163,8 +177,8 @@ const USAGE = `npm run sim -- [options]: the cluster's protocols in simulation
   --jobs J         processes at once (default: one for each core)`;
 
 function readFlags() {
-  const text = { type: "string" };
-  const flag = { type: "boolean", default: false };
+  const text = /** @type {const} */ ({ type: "string" });
+  const flag = /** @type {const} */ ({ type: "boolean", default: false });
   const counts = { seed: text, seeds: text, minutes: text, jobs: text, model: text };
   try {
     const options = { ...counts, scenario: text, mutants: flag, help: flag };
@@ -186,7 +200,9 @@ async function main() {
   }
   const jobs = Number(values.jobs ?? cpus().length);
   if (values.mutants) {
-    const mutants = MUTANTS.filter(({ scenario }) => scenario.startsWith(values.scenario ?? ""));
+    const mutants = MUTANTS.filter(({ scenario }) =>
+      scenario.startsWith(String(values.scenario ?? "")),
+    );
     const missed = await runMutants(jobs, mutants);
     console.log(`\n${mutants.length - missed.length} of ${mutants.length} mutants were noticed`);
     return missed.length === 0 ? 0 : 1;

@@ -74,7 +74,7 @@ function selectParts(all, command, words) {
 
 function readArguments() {
   try {
-    const flag = { type: "boolean" };
+    const flag = /** @type {const} */ ({ type: "boolean" });
     const { values, positionals } = parseArgs({
       allowPositionals: true,
       options: { list: flag, record: flag, help: flag, title: { type: "string", short: "t" } },

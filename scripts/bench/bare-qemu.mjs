@@ -96,7 +96,8 @@ export function bareQemu(pid, work, rootfs) {
     copyFileSync(overlay, join(cwd, "disk", top.name));
     for (const { name } of layers)
       symlinkSync(join(snapshot, "disk", name), join(cwd, "disk", name));
-    const state = openSync(join(snapshot, "state"));
+    const state = openSync(join(snapshot, "state"), "r");
+    /** @type {import("node:child_process").StdioOptions} */
     const stdio = ["ignore", "ignore", "pipe", state, "pipe", "pipe"];
     let child;
     let ended;
@@ -106,7 +107,7 @@ export function bareQemu(pid, work, rootfs) {
         child = spawn(program, args, { cwd, stdio, detached: true });
         ended = once(child, "exit");
         for (const channel of child.stdio.slice(4)) channel.on("error", () => undefined);
-        sendEntropy(child.stdio[AGENT_FD]);
+        sendEntropy(child.stdio.at(AGENT_FD));
         const messages = text(child.stderr);
         return load(child.stdio[4]).catch(async (cause) => {
           child.kill("SIGKILL");

@@ -18,7 +18,7 @@ import { listProcesses } from "./warm-pool.mjs";
 const RUNS = 20;
 const COPIES = { rounds: 5, folders: 10, files: 1_000, bytes: 1_024 };
 
-function compare(name, [ours, theirs], most) {
+function compare(name, /** @type {number[]} */ [ours, theirs], most) {
   return printRow({
     name,
     ours: seconds(ours),
@@ -62,9 +62,9 @@ async function* compareRuns(engines, image, daemon) {
     for (let done = 0; done < RUNS; done++) await run(docker);
   };
   const atOnce = (docker) => Promise.all(Array.from({ length: RUNS }, () => run(docker)));
-  for (const [name, work, most] of [
-    [`${RUNS} times docker run --rm, back to back`, inSequence, 1],
-    [`${RUNS} times docker run --rm, at once`, atOnce, 1.5],
+  for (const { name, work, most } of [
+    { name: `${RUNS} times docker run --rm, back to back`, work: inSequence, most: 1 },
+    { name: `${RUNS} times docker run --rm, at once`, work: atOnce, most: 1.5 },
   ]) {
     const [times, cpuTimes, qemuTimes] = [[], [], []];
     for (const docker of engines) {

@@ -3,6 +3,8 @@ import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { assembleOciLayout } from "../lib/oci-layout.mjs";
 
+/** @import { Layer } from "../lib/oci-layout.mjs" */
+
 const MEBIBYTE = 1024 * 1024;
 const FILES = 25;
 
@@ -10,6 +12,7 @@ const toFileEntry = (content, index) => ({ path: `data-${index}`, type: "file", 
 
 async function write(dir, contents) {
   // Random bytes don't compress; trying would take seconds.
+  /** @type {Layer} */
   const layer = { entries: contents.map(toFileEntry), compression: "none" };
   await assembleOciLayout(dir, { layers: [layer], tag: "large" });
   return `oci:${dir}:large`;

@@ -32,7 +32,7 @@ function forwardLate(from, to) {
 async function startRelay(relays) {
   const probe = createServer();
   await once(probe.listen(0, "127.0.0.1"), "listening");
-  const { port } = probe.address();
+  const { port } = /** @type {import("node:net").AddressInfo} */ (probe.address());
   const relay = createServer({ noDelay: true }, (near) => {
     const far = connect({ host: "127.0.0.1", port, noDelay: true });
     forwardLate(near, far);
@@ -82,7 +82,12 @@ async function timeColdStart(empty, { tiny, debian }) {
 }
 
 /** @param earlier the commands that have run on the holder, each in its own sandbox */
-async function measure(images, { flags = [], main }, earlier, rounds) {
+async function measure(
+  images,
+  /** @type {{ flags?: string[], main?: string }} */ { flags = [], main },
+  earlier,
+  rounds,
+) {
   const relays = [];
   const getFlags = async () => [...flags, ...(await delayNode(relays))];
   try {

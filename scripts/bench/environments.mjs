@@ -23,7 +23,7 @@ const speedRow = (name, ms, otherMs, least) =>
     target: `≥ ${least}`,
     met: otherMs / ms >= least,
   });
-const timeRow = (name, [ms, otherMs]) =>
+const timeRow = (name, /** @type {number[]} */ [ms, otherMs]) =>
   printRow({
     name,
     ours: `${ms.toFixed(0)} against ${otherMs.toFixed(0)} ms`,
@@ -117,7 +117,13 @@ export async function benchEnvironments() {
   };
   try {
     const folder = await benchFolder(bench, dir, content).finally(() => cli("rm -f dev"));
-    return [...folder, ...(await benchNetwork(bench, server.address().port))];
+    return [
+      ...folder,
+      ...(await benchNetwork(
+        bench,
+        /** @type {import("node:net").AddressInfo} */ (server.address()).port,
+      )),
+    ];
   } finally {
     server.close();
     for (const one of daemons) await one.deleteSandboxes();

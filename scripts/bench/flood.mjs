@@ -13,7 +13,7 @@ function open(port) {
   let settle, head, missing;
   socket.on("data", (bytes) => {
     if (head === undefined) {
-      head = bytes.latin1Slice(0, bytes.indexOf("\r\n\r\n") + 4);
+      head = bytes.toString("latin1", 0, bytes.indexOf("\r\n\r\n") + 4);
       missing = head.length + Number(/content-length: (\d+)/i.exec(head)?.[1] ?? 0);
     }
     missing -= bytes.length;
@@ -38,7 +38,7 @@ async function flood({ port, method, path, body = "", reconnects, rate, seconds 
   const idle = [];
   const send = async () => {
     const number = counts.sent++;
-    const content = body.replace("{n}", number);
+    const content = body.replace("{n}", String(number));
     const connection = idle.pop() ?? open(port);
     const result = await connection.sendRequest(
       `${method} ${path} HTTP/1.1\r\nhost: localhost\r\n` +
@@ -62,4 +62,6 @@ async function flood({ port, method, path, body = "", reconnects, rate, seconds 
   return { ...counts, failed: counts.failed + pendingCount(), drainS: passed() - seconds };
 }
 
-process.once("message", async (load) => process.send(await flood(load), () => process.exit(0)));
+process.once("message", async (/** @type {Parameters<typeof flood>[0]} */ load) =>
+  process.send(await flood(load), () => process.exit(0)),
+);

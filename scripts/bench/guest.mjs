@@ -10,6 +10,8 @@ import { readChildrenCpuS, readCpuS } from "./processor-time.mjs";
 import { prepareRelease, RELEASE } from "./release.mjs";
 import { median, printRow } from "./table.mjs";
 
+/** @import { LayerEntry } from "../lib/oci-layout.mjs" */
+
 const RUNS = 3;
 const COMMANDS = 200;
 const FLAGS = ["--sandbox-pool-size", "0"];
@@ -25,15 +27,10 @@ async function assembleImage(dir) {
   for (const path of files) {
     for (let folder = dirname(path); folder !== "."; folder = dirname(folder)) folders.add(folder);
   }
-  const entries = [
-    ...[...folders].sort().map((path) => ({ path, type: "directory", mode: 0o755 })),
-    ...files.map((path) => ({
-      path,
-      type: "file",
-      mode: 0o755,
-      content: readFileSync(`/${path}`),
-    })),
-  ];
+  /** @type {LayerEntry[]} */
+  const entries = [...folders].sort().map((path) => ({ path, type: "directory", mode: 0o755 }));
+  for (const path of files)
+    entries.push({ path, type: "file", mode: 0o755, content: readFileSync(`/${path}`) });
   await assembleOciLayout(dir, { layers: [{ entries }], config: { Cmd: ["sleep", "infinity"] } });
   return `oci:${dir}`;
 }
@@ -87,6 +84,7 @@ async function measureCommands(daemon, template_id) {
   };
 }
 
+/** @type {[key: string, name: string, unit: string, limit: number][]} */
 const ROWS = [
   ["boot", "Boot of a template: processor time", "s", 1.1],
   ["guestMemory", "Idle sandbox: memory that is not available in the guest", "MiB", 1.1],

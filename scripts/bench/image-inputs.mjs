@@ -75,8 +75,8 @@ export async function debianImages() {
 
 export const findLayer = (layout) => {
   const read = (digest) => join(layout, "blobs/sha256", digest.slice(7));
-  const [manifest] = JSON.parse(readFileSync(join(layout, "index.json"))).manifests;
-  return read(JSON.parse(readFileSync(read(manifest.digest))).layers[0].digest);
+  const [manifest] = JSON.parse(readFileSync(join(layout, "index.json"), "utf8")).manifests;
+  return read(JSON.parse(readFileSync(read(manifest.digest), "utf8")).layers[0].digest);
 };
 
 /** Cuts the first version's archive between entries into eight layers of about equal size. */

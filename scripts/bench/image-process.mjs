@@ -8,13 +8,21 @@ import { compileProgram } from "../lib/program.mjs";
 import { root } from "./daemon-process.mjs";
 
 /** Runs `templatecenter image build`. */
-export function build(reference, output, { flags = [], node = process.execPath, watched } = {}) {
+export function build(
+  reference,
+  output,
+  { flags = [], node = process.execPath, watched = false } = {},
+) {
   const args = ["image", "build", reference, "-o", output, "--json", "--no-sync", ...flags];
   return measure([node, join(root, "dist/daemon/main.js"), ...args], output, watched);
 }
 
 /** Builds as the daemon does, on all cores or on `cores` of them. */
-export async function buildInside(reference, output, { cores, watched } = {}) {
+export async function buildInside(
+  reference,
+  output,
+  /** @type {{ cores?: number, watched?: boolean }} */ { cores, watched } = {},
+) {
   const program = await compileProgram("test/bench/image.ts");
   const pinned = cores === undefined ? [] : ["taskset", "-c", ownCores().slice(0, cores).join()];
   return measure([...pinned, process.execPath, program, reference, output], output, watched);
@@ -33,7 +41,7 @@ function ownCores() {
  * @param watched adds peak memory in MB, and each thread's processor time in the order of their
  * start. Watching takes processor time from the build, so such a run is not for timing.
  */
-async function measure([file, ...args], output, watched) {
+async function measure(/** @type {string[]} */ [file, ...args], output, watched) {
   rmSync(output, { force: true });
   const began = performance.now();
   const child = spawn(file, args, { stdio: ["ignore", "pipe", "inherit"] });
@@ -50,7 +58,7 @@ function sample(pid, seen) {
   const read = (name) => readFileSync(`/proc/${pid}/${name}`, "utf8");
   try {
     seen.peak = Math.max(seen.peak, Number(/VmHWM:\s+(\d+)/.exec(read("status"))?.[1] ?? 0) / 1024);
-    for (const id of readdirSync(`/proc/${pid}/task`).sort((a, b) => a - b)) {
+    for (const id of readdirSync(`/proc/${pid}/task`).sort((a, b) => Number(a) - Number(b))) {
       seen.threads.set(id, Number.parseInt(read(`task/${id}/schedstat`)) / 1e6);
     }
   } catch {

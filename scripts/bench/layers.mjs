@@ -104,7 +104,7 @@ function readPrivateBytes(pid, pattern) {
   return blocks
     .filter((block) => pattern.test(block.split("\n", 1)[0]))
     .flatMap((block) => [...block.matchAll(/^Private_\w+: +(\d+)/gm)])
-    .reduce((sum, [, kib]) => sum + kib * 1_024, 0);
+    .reduce((sum, [, kib]) => sum + Number(kib) * 1_024, 0);
 }
 
 async function forkRow({ daemon, start }) {

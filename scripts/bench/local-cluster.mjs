@@ -92,7 +92,7 @@ export async function startCluster(count, flags = [], hosts = undefined, main = 
       const last = Math.min(size, first + STARTED_AT_ONCE);
       const indexes = Array.from({ length: last - first }, (_, n) => first + n);
       const started = await Promise.allSettled(indexes.map(start));
-      const failed = started.find(({ status }) => status === "rejected");
+      const failed = started.find((result) => result.status === "rejected");
       if (failed !== undefined) throw failed.reason;
       for (const index of indexes) {
         if (index > 0) await join(daemons[index], daemons[0], `n${index}`);

@@ -70,7 +70,7 @@ async function loseNode(daemon) {
   await rm(daemon.dataDir, { recursive: true, force: true });
 }
 
-async function measureLoss([lost, ...others], template_id) {
+async function measureLoss(/** @type {any[]} */ [lost, ...others], template_id) {
   const names = Array.from({ length: DURABLE }, (_, index) => `durable-${index}`);
   const pauses = [];
   for (const name of names) {

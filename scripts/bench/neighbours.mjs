@@ -21,6 +21,7 @@ export async function benchNeighbours() {
       });
       if (!response.ok) throw new Error(await response.text());
     }
+    /** @type {any} */
     const { isolation } = await (await fetch(`${daemon.url}/v1/nodes/self`)).json();
     console.log(`cgroups: ${isolation.cgroup_problem ?? isolation.cgroup_controllers.join(", ")}`);
     return await measureBesideHogs(daemon.url, { ...names, rounds: 5, commands: 30 });

@@ -87,7 +87,7 @@ function readOverheadMib({ pid }) {
   const smaps = readFileSync(`/proc/${pid}/smaps`, "utf8");
   return [...smaps.matchAll(/^\w+-\w+ (.*)[^]*?^Anonymous: +(\d+)/gm)]
     .filter(([, mapping]) => !/^rwx|\/templatecenter-bench-/.test(mapping))
-    .reduce((sum, [, , kib]) => sum + kib / 1_024, 0);
+    .reduce((sum, [, , kib]) => sum + Number(kib) / 1_024, 0);
 }
 
 function compareMemory(name, guests) {

@@ -14,6 +14,8 @@ import { prepareRelease, RELEASE } from "./release.mjs";
 import { median, printRow } from "./table.mjs";
 import { runTypeScript } from "./typescript.mjs";
 
+/** @import { Layer } from "../lib/oci-layout.mjs" */
+
 const MEBIBYTE = 1024 * 1024;
 const LINK_MIB_S = 50;
 /** With Debian's files, these make 2 GB. They do not compress, so the link's rate holds. */
@@ -27,13 +29,15 @@ const mib = (bytes) => `${(bytes / MEBIBYTE).toFixed(1)} MiB`;
 
 async function assembleImages(work) {
   const tar = gunzipSync(readFileSync(findLayer(join((await debianImages()).dir, "v1"))));
+  /** @type {Layer} */
   const debian = { tar, compression: "none" };
+  /** @type {Layer[]} */
   const fillers = Array.from({ length: FILLERS.count }, (_, index) => ({
     compression: "none",
     // A getter, so that one layer is in memory at a time.
     get entries() {
       const content = randomBytes(FILLERS.mebibytes * MEBIBYTE);
-      return [{ path: `filler-${index}`, type: "file", content }];
+      return [{ path: `filler-${index}`, type: /** @type {const} */ ("file"), content }];
     },
   }));
   const config = { Cmd: ["sleep", "infinity"] };
@@ -83,7 +87,7 @@ async function createTemplate(daemon, image, node, more = {}) {
 export async function createAtHolder(
   { holder, empty },
   image,
-  more = { on_demand: true, copies: 1 },
+  /** @type {object} */ more = { on_demand: true, copies: 1 },
 ) {
   await holder.call("POST", "/v1/nodes/empty/drain", {});
   const id = await createTemplate(holder, image, undefined, more);

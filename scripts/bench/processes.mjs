@@ -12,6 +12,8 @@ import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
 import { readCpuS } from "./processor-time.mjs";
 import { median, printRow } from "./table.mjs";
 
+/** @import { LayerEntry } from "../lib/oci-layout.mjs" */
+
 const RUNS = 30;
 const FILE_BYTES = 100_000_000;
 const IDLE_SANDBOXES = 5;
@@ -23,8 +25,12 @@ async function assembleSshImage(dir, publicKey) {
     .toString()
     .match(/\/\S+/g)
     .filter((path) => path.startsWith("/"));
+  /** @returns {LayerEntry} */
   const file = (path, content, mode = 0o755) => ({ path, type: "file", mode, content });
+  /** @returns {LayerEntry} */
   const folder = (path, mode = 0o755) => ({ path, type: "directory", mode });
+  /** @returns {LayerEntry} */
+  const link = (path, target) => ({ path, type: "symlink", mode: 0o777, target });
   const folders = new Set(["bin", "etc", "etc/dropbear", "usr", "usr/sbin", "tmp"]);
   for (const path of libraries) {
     const parts = path.slice(1).split("/").slice(0, -1);
@@ -38,12 +44,7 @@ async function assembleSshImage(dir, publicKey) {
           ...[...folders].sort().map((path) => folder(path)),
           ...[folder("root", 0o700), folder("root/.ssh", 0o700)],
           file("bin/busybox", readFileSync("/bin/busybox")),
-          ...["sh", "cat", "true"].map((name) => ({
-            path: `bin/${name}`,
-            type: "symlink",
-            mode: 0o777,
-            target: "busybox",
-          })),
+          ...["sh", "cat", "true"].map((name) => link(`bin/${name}`, "busybox")),
           file("usr/sbin/dropbear", readFileSync("/usr/sbin/dropbear")),
           ...libraries.map((path) => file(path.slice(1), readFileSync(path))),
           file("etc/passwd", "root:x:0:0:root:/root:/bin/sh\n", 0o644),

@@ -47,10 +47,12 @@ async function start(name) {
 
 function memoryMb({ pid }, field) {
   const status = readFileSync(`/proc/${pid}/status`, "utf8");
-  return Math.round((new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(status)[1] * 1_024) / 1e6);
+  return Math.round(
+    (Number(new RegExp(`^${field}:\\s+(\\d+) kB`, "m").exec(status)[1]) * 1_024) / 1e6,
+  );
 }
 
-async function measure(daemon, { run, isConstant, rounds = ROUNDS, key = timeKey }) {
+async function measure(daemon, { run, isConstant = false, rounds = ROUNDS, key = timeKey }) {
   const before = await probe(daemon);
   const times = [];
   const end = performance.now() + ROUNDS_MS;
@@ -140,7 +142,7 @@ async function compareSync(daemons, member, title) {
   ];
 }
 
-const placingRow = ([small, large]) =>
+const placingRow = (/** @type {any[]} */ [small, large]) =>
   printRow({
     name: `Placing ${SIZES[1]} templates on a new member`,
     ours: `${(large.ms / 1_000).toFixed(1)} s`,
@@ -153,7 +155,7 @@ const placingRow = ([small, large]) =>
 const printLine = (name, ...cells) =>
   console.log(name.padEnd(44) + cells.map((cell) => String(cell).padStart(9)).join(""));
 
-function compare({ name, isConstant }, [small, large]) {
+function compare({ name, isConstant = false }, /** @type {any[]} */ [small, large]) {
   const growth = Math.max(large.ms, NOISE_MS) / Math.max(small.ms, NOISE_MS);
   const maxGrowth = isConstant ? GROWTH.constant : GROWTH.linear;
   const met = growth <= maxGrowth && large.stallMs <= TARGET.stallMs;
@@ -163,7 +165,7 @@ function compare({ name, isConstant }, [small, large]) {
   return { name, met };
 }
 
-const limitRow = (name, [small, large], maxGrowth, unit) =>
+const limitRow = (name, /** @type {number[]} */ [small, large], maxGrowth, unit) =>
   printRow({
     name,
     ours: `${large} ${unit}`,
@@ -193,6 +195,7 @@ async function startMs(daemon) {
 async function compareAll(daemons) {
   const starts = await mapSerially(daemons, startMs);
   await mapSerially(daemons, (daemon) => daemon.restart());
+  /** @type {{ name: string, met: boolean }[]} */
   const rows = [limitRow("Start until ready", starts, TARGET.startMs, "ms")];
   printLine("", "time, ms", "", "growth", "", "stall, ms");
   printLine("templates", ...SIZES, "", "at most", ...SIZES, "clock");

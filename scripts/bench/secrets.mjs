@@ -16,7 +16,7 @@ const ROUNDS = 3;
 const CERTIFICATE =
   "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost -keyout key.pem -out cert.pem";
 
-const delayRow = (name, [ms, otherMs], most) =>
+const delayRow = (name, /** @type {number[]} */ [ms, otherMs], most) =>
   printRow({
     name,
     ours: `${ms.toFixed(1)} against ${otherMs.toFixed(1)} ms`,
@@ -77,7 +77,7 @@ export async function benchSecrets() {
     response.end(url === "/large" ? content : "ok");
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const { port } = server.address();
+  const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
   const {
     daemons: [daemon],
     stop,

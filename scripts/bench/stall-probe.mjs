@@ -16,7 +16,7 @@ function watch() {
    */
   const read = () => {
     const text = bytes.toString("latin1", 0, readSync(schedstat, bytes, 0, bytes.length, 0));
-    const [workMs, queuedMs] = text.split(" ").map((nanoseconds) => nanoseconds / 1e6);
+    const [workMs, queuedMs] = text.split(" ").map((nanoseconds) => Number(nanoseconds) / 1e6);
     const wallMs = performance.now();
     return { wallMs, workMs, ownMs: wallMs - queuedMs };
   };

@@ -83,7 +83,12 @@ export async function benchSwarm(setup = SETUP) {
   }
 }
 
-function printRows({ nodes, artifactMib, limitMib }, [first, second, streams], aria2, schedule) {
+function printRows(
+  { nodes, artifactMib, limitMib },
+  /** @type {any[]} */ [first, second, streams],
+  aria2,
+  schedule,
+) {
   const receivers = nodes - 1;
   const ideal = (artifactMib / limitMib).toFixed(0);
   const star = (artifactMib * receivers) / limitMib;

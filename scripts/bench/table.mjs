@@ -6,9 +6,16 @@ export const median = (values) => {
 };
 
 /**
- * @param {{name: string, ours: string, reference?: string, ratio: number, target: string, met:
- * boolean}} row
+ * @typedef {object} Row
+ * @property {string} name
+ * @property {string} ours
+ * @property {string} [reference]
+ * @property {string | number} ratio
+ * @property {string} target
+ * @property {boolean} met
  */
+
+/** @param {Row} row */
 export function printRow(row) {
   const reference = row.reference === undefined ? "" : ` against ${row.reference}`;
   const verdict = row.met ? "met" : "NOT MET";

@@ -22,7 +22,12 @@ const SETTLED_MS = 200;
  * in it.
  */
 function watchJob(daemons, signal) {
-  const seen = { job: undefined, latest: undefined, onRecord: () => undefined, epochs: new Map() };
+  const seen = {
+    job: undefined,
+    latest: undefined,
+    onRecord: (_record) => undefined,
+    epochs: new Map(),
+  };
   const note = ({ subject, data }) => {
     if (subject !== seen.job || !data?.worked_by || data.epoch === undefined) return;
     const workers = seen.epochs.get(data.epoch) ?? new Set();
@@ -73,6 +78,7 @@ async function takeover(term, image) {
       return found.worked_by ? found : undefined;
     });
     const leader = daemons.findIndex((_, index) => running.worked_by === `n${index}`);
+    /** @type {number} */
     let takenAt;
     seen.onRecord = ({ worked_by }) => {
       if (worked_by !== running.worked_by) takenAt ??= performance.now();

@@ -60,7 +60,16 @@ const ROWS = [
   },
 ];
 
-function printResult({ key, name, unit, least, most }, results) {
+function printResult(
+  /** @type {{ key: string, name: string, unit: string, least?: number, most?: number }} */ {
+    key,
+    name,
+    unit,
+    least,
+    most,
+  },
+  results,
+) {
   const values = results.map((runs) => runs.map((one) => one[key]));
   const [ours, theirs] = values.map(median);
   const format = (value) => value.toFixed(unit === "s" ? 2 : 1);

@@ -20,4 +20,5 @@ export async function runTypeScriptAside(file, args) {
 }
 
 /** @param path from the project's folder */
-export const importTypeScript = async (path) => import(pathToFileURL(await compileProgram(path)));
+export const importTypeScript = async (path) =>
+  import(pathToFileURL(await compileProgram(path)).href);

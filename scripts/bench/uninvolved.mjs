@@ -11,6 +11,8 @@ import { makeNetwork } from "./namespaces.mjs";
 import { readMainThreadS } from "./processor-time.mjs";
 import { printRow } from "./table.mjs";
 
+/** @import { LayerEntry } from "../lib/oci-layout.mjs" */
+
 const RELEASE = "df53355a";
 const LIVE_NODES = 5;
 const PER_SECOND = 20;
@@ -21,7 +23,14 @@ const MIN_SHARE = 0.9;
 
 const sum = (values) => values.reduce((total, one) => total + one, 0);
 
-async function prepareCluster({ image, closers, main, hasDeadMember = false }) {
+async function prepareCluster(
+  /** @type {{ image: string, closers: Function[], main?: string, hasDeadMember?: boolean }} */ {
+    image,
+    closers,
+    main,
+    hasDeadMember = false,
+  },
+) {
   const { hosts, remove } = makeNetwork(LIVE_NODES + Number(hasDeadMember));
   closers.push(remove);
   const { daemons, stop } = await startCluster(hosts.length, [], hosts, main);
@@ -69,7 +78,7 @@ async function measure({ hosts, daemons, template_id }, { starters = 1, warmS, m
   return { ms: (after.ms - before.ms) / count, kB: (after.bytes - before.bytes) / count / 1_000 };
 }
 
-function compare(name, unit, ours, [referenceName, reference], target) {
+function compare(name, unit, ours, /** @type {any[]} */ [referenceName, reference], target) {
   const ratio = ours[unit] / reference[unit];
   return printRow({
     name,
@@ -86,6 +95,7 @@ export async function benchUninvolved() {
   const dir = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   const closers = [() => rmSync(dir, { recursive: true, force: true })];
   try {
+    /** @type {LayerEntry[]} */
     const entries = [{ path: "file", type: "file", content: Buffer.from("content") }];
     await assembleOciLayout(dir, { layers: [{ entries }], tag: "small" });
     const clusters = [];

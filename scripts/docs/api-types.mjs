@@ -13,7 +13,10 @@ const toKey = (name) => (/^[a-z_]\w*$/i.test(name) ? name : JSON.stringify(name)
 const union = (types) => [...new Set(types)].join(" | ");
 const toShape = ({ properties, required }) => JSON.stringify([properties, required]);
 
-function objectType({ properties = {}, required = [], additionalProperties: rest }, scope) {
+function objectType(
+  { properties = {}, required = [], additionalProperties: rest = undefined },
+  scope,
+) {
   const fields = Object.entries(properties).map(([name, schema]) => {
     const isPresent = required.includes(name) || (!scope.isRequest && "default" in schema);
     const type = toType(schema, scope);

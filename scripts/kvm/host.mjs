@@ -56,8 +56,10 @@ export async function page(sandbox, path) {
   const { host, port } = sandbox.ports["8080"];
   return waitFor(`a response from ${path}`, async () => {
     const signal = AbortSignal.timeout(20_000);
-    const response = await fetch(`http://${host}:${port}${path}`, { signal }).catch(() => ({}));
-    return response.ok && (await response.text()).trim();
+    const response = await fetch(`http://${host}:${port}${path}`, { signal }).catch(
+      () => undefined,
+    );
+    return response?.ok && (await response.text()).trim();
   });
 }
 

@@ -60,7 +60,10 @@ async function createTemplate(name, cpu) {
   });
 }
 
-function assertSettings({ pid }, { weight, quota = "max" }) {
+function assertSettings(
+  { pid },
+  /** @type {{ weight: number, quota?: number | "max" }} */ { weight, quota = "max" },
+) {
   const dir = cgroupOf(pid);
   assert.equal(dirname(dir), VMS);
   const files = ["cpu.weight", "io.weight", "cpu.max", "memory.max", "memory.swap.max", "pids.max"];

@@ -11,6 +11,7 @@ import { NETWORK_ENV, checkDownload } from "./network.mjs";
 
 const { PROGRAM, callApi, done, end, page, snapshot, start } = host;
 const DATA = join(homedir(), "data");
+/** @type {import("node:child_process").ChildProcess} */
 let daemon;
 
 const cli = (...args) => host.output(PROGRAM, ...args, "--data-dir", DATA);

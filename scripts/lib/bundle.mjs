@@ -50,6 +50,7 @@ const APART = new RegExp(`^(${APART_PACKAGES.join("|").replaceAll(".", "\\.")})(
 
 /**
  * Compiler options for all of the project's TypeScript. The target is the oldest supported Node.js.
+ * @satisfies {import("rolldown").InputOptions}
  */
 export const COMPILER = {
   cwd: root,
@@ -159,7 +160,9 @@ export async function bundle(entries, folder) {
 /** Each file that has a code cache has the hash of its content in its name, so none is outdated. */
 async function bundleMain(folder) {
   const output = await bundleEntry(MAIN, "chunks/main-[hash].js", folder);
-  const MAIN_CHUNK = JSON.stringify(posix.basename(output.find((file) => file.isEntry).fileName));
+  const MAIN_CHUNK = JSON.stringify(
+    posix.basename(output.find((file) => file.type === "chunk" && file.isEntry).fileName),
+  );
   const loader = await bundleEntry(MAIN_LOADER, "daemon/main.js", folder, {
     // A Node.js that is too old must parse the whole file to reach the check.
     transform: { define: { MAIN_CHUNK }, target: "es2019" },
@@ -168,8 +171,9 @@ async function bundleMain(folder) {
   return [...output, ...loader];
 }
 
-/** @param options.intro code that runs before the imports */
-async function bundleEntry(path, entryFileNames, folder, { transform, intro } = {}) {
+/** @param {{ transform?: object, intro?: string }} [options] `intro` runs before the imports */
+async function bundleEntry(path, entryFileNames, folder, options = {}) {
+  const { transform, intro } = options;
   const build = await rolldown({
     ...COMPILER,
     input: `src/${path}`,

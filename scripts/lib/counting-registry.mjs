@@ -5,6 +5,8 @@ import { createServer } from "node:http";
 import { gzipSync } from "node:zlib";
 import { makeTar, ociArchitecture, sha256Digest } from "./oci-layout.mjs";
 
+/** @typedef {Awaited<ReturnType<typeof startCountingRegistry>>} CountingRegistry */
+
 const OCI = "application/vnd.oci.image";
 const PATH = /^\/v2\/(.+)\/(manifests|blobs)\/([^/]+)$/;
 
@@ -68,7 +70,7 @@ export async function startCountingRegistry() {
       const mediaType = `${OCI}.manifest.v1+json`;
       const manifest = { schemaVersion: 2, mediaType, config, layers: layers.map(addLayer) };
       tags.set(`${name}:latest`, addJson(mediaType, manifest).digest);
-      return `127.0.0.1:${server.address().port}/${name}:latest`;
+      return `127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}/${name}:latest`;
     },
     stop() {
       server.closeAllConnections();

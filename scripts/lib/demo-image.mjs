@@ -5,6 +5,8 @@ import { findStaticBusybox } from "./busybox.mjs";
 import { unpackPackages } from "./unpacked-packages.mjs";
 import { assembleOciLayout, ociArchitecture } from "./oci-layout.mjs";
 
+/** @import { Layer, LayerEntry } from "./oci-layout.mjs" */
+
 /** Begins a page. Some HTTP clients refuse a response whose header lines end differently. */
 const CGI_START = "#!/bin/sh\nprintf 'content-type: text/plain\\r\\n\\r\\n'\n";
 
@@ -40,19 +42,19 @@ export async function assembleDemoImage(
     "od",
     "head",
   ];
+  /** @returns {LayerEntry} */
   const file = (path, content, mode = 0o644) => ({ path, type: "file", mode, content });
+  /** @returns {LayerEntry} */
   const folder = (path) => ({ path, type: "directory", mode: 0o755 });
+  /** @returns {LayerEntry} */
+  const link = (path, target) => ({ path, type: "symlink", mode: 0o777, target });
+  /** @type {Layer[]} */
   const layers = [
     {
       entries: [
         ...["bin", "etc", "www", "www/cgi-bin", "tmp", "root"].map(folder),
         file("bin/busybox", findBusybox(architecture), 0o755),
-        ...applets.map((name) => ({
-          path: `bin/${name}`,
-          type: "symlink",
-          mode: 0o777,
-          target: "busybox",
-        })),
+        ...applets.map((name) => link(`bin/${name}`, "busybox")),
       ],
     },
     {

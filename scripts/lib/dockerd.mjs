@@ -24,6 +24,7 @@ export const unpackDockerd = () =>
 /**
  * Starts a dockerd with all its state in `dir`. Call it in a network namespace of your own.
  * The programs in `preferredDirs` replace Debian's.
+ * @param {{ dir: string, socket: string, cgroup: string, logPath: string, preferredDirs?: readonly string[] }} options
  */
 export function spawnDockerd({ dir, socket, cgroup, logPath, preferredDirs = [] }) {
   const config = {

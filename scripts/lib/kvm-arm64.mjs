@@ -26,7 +26,7 @@ function copyDiagModules(guestDir, to) {
   const kernel = unpackPackages([`linux-modules-${version}|linux-image-${version}`], {
     architecture: "arm64",
   });
-  for (const path of readdirSync(kernel, { recursive: true }))
+  for (const path of readdirSync(kernel, { recursive: true, encoding: "utf8" }))
     if (/\/(inet|tcp)_diag\.ko/.test(path)) cpSync(join(kernel, path), join(to, basename(path)));
 }
 
@@ -78,7 +78,9 @@ export function prepareArm64(work) {
     "--platform=arm64",
     `--dir=${cache}/guest`,
   ];
-  const { dir } = JSON.parse(execFileSync(process.execPath, installing, { cwd: source }));
+  const { dir } = JSON.parse(
+    execFileSync(process.execPath, installing, { cwd: source, encoding: "utf8" }),
+  );
   const disk = makeDisk(work, dir);
   writeFileSync(join(work, "init"), INIT, { mode: 0o755 });
   const added = execFileSync("busybox", ["cpio", "-o", "-H", "newc"], { cwd: work, input: "init" });

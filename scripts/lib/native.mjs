@@ -6,6 +6,16 @@ import { basename, dirname, join, relative } from "node:path";
 import { unpackPackages } from "./unpacked-packages.mjs";
 import { ociArchitecture } from "./oci-layout.mjs";
 
+/**
+ * @typedef {object} Binary
+ * @property {string} folder of its sources, relative to `SOURCES`
+ * @property {string} architecture
+ * @property {string} path of the compiled file
+ * @property {readonly string[]} flags
+ *
+ * @typedef {(typeof FOLDERS)[number] extends `${string}/${infer Name}` ? Name : never} Program
+ */
+
 const root = join(import.meta.dirname, "../..");
 export const SOURCES = join(root, "native");
 /** Records from which sources, and with which toolchain, the shipped binaries were compiled. */
@@ -39,14 +49,22 @@ const TARGETS = {
   // The sources assume the signed `char` of x86-64.
   arm64: { cpu: "aarch64", suffix: "arm64", flags: ["-fsigned-char"] },
 };
-const FOLDERS = [
-  ...["guest/agent", "guest/copy-files", "guest/grow-volume", "guest/mount-volumes"],
+const FOLDERS = /** @type {const} */ ([
+  "guest/agent",
+  "guest/copy-files",
+  "guest/grow-volume",
+  "guest/mount-volumes",
   "guest/run-command",
-  ...["host/launcher", "host/netfilter", "host/open-shim"],
-  ...["host/file-calls", "host/spawner", "host/allocator"],
-];
+  "host/launcher",
+  "host/netfilter",
+  "host/open-shim",
+  "host/file-calls",
+  "host/spawner",
+  "host/allocator",
+]);
 const LIBRARIES = ["host/open-shim", "host/file-calls", "host/allocator"];
 
+/** @returns {Binary} */
 function describeBinary(folder, architecture) {
   const { suffix, flags } = TARGETS[architecture];
   const isLibrary = LIBRARIES.includes(folder);
@@ -74,8 +92,10 @@ export const SHIPPED = Object.fromEntries(
     .map((binary) => [basename(binary.path), binary]),
 );
 /** Those that run on this host, by the names of their programs. */
-export const BINARIES = Object.fromEntries(
-  FOLDERS.map((folder) => [basename(folder), describeBinary(folder, ociArchitecture())]),
+export const BINARIES = /** @type {Record<Program, Binary>} */ (
+  Object.fromEntries(
+    FOLDERS.map((folder) => [basename(folder), describeBinary(folder, ociArchitecture())]),
+  )
 );
 export const AGENT = BINARIES.agent.path;
 export const NETFILTER = BINARIES.netfilter.path;
@@ -90,7 +110,10 @@ function runCompiler(compiler, folder, args) {
   execFileSync(compiler, [...args, ...listUnits(cwd)], { cwd, stdio: ["ignore", 2, 2] });
 }
 
-/** Does what musl-gcc does, with the unpacked musl of the target and its cross compiler. */
+/**
+ * Does what musl-gcc does, with the unpacked musl of the target and its cross compiler.
+ * @param {Binary} binary
+ */
 export function compile({ folder, flags, architecture }, to) {
   const { cpu } = TARGETS[architecture];
   const musl = unpackPackages(["musl-dev"], { architecture });

@@ -29,10 +29,17 @@
  * @property {object} [config] `Entrypoint`, `Cmd`, `Env`, `WorkingDir`, `ExposedPorts`, …
  * @property {string} [architecture] of the OCI's names; this machine's
  * @property {string} [variant]
+ * @property {readonly object[]} [history] an entry for each layer, which buildah needs
  * @property {string} [tag] latest
  * @property {"oci"|"docker"} [types] media types
  *
  * @typedef {{mediaType: string, digest: string, size: number}} Descriptor
+ *
+ * @typedef {object} WrittenImage
+ * @property {Descriptor & {platform: {architecture: string, os: string, variant?: string}}} manifest
+ * @property {Descriptor} config
+ * @property {Descriptor[]} layers
+ * @property {string[]} diffIds
  */
 import { createHash } from "node:crypto";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
@@ -129,6 +136,7 @@ export async function makeTar(entries) {
         ? await readFile(entry.sourceFile)
         : Buffer.from(entry.content ?? "");
     }
+    /** @type {[string, Buffer][]} */
     const pax = [];
     if (name.length > 100) pax.push(["path", name]);
     if (target.length > 100) pax.push(["linkpath", target]);
@@ -169,8 +177,7 @@ const json = (value) => Buffer.from(JSON.stringify(value));
 /**
  * Adds an image's blobs to a layout folder, without naming it in the index.
  * @param {string} dir @param {Image} image
- * @returns {Promise<{manifest: Descriptor & {platform: object}, config: Descriptor,
- *   layers: Descriptor[], diffIds: string[]}>}
+ * @returns {Promise<WrittenImage>}
  */
 export async function writeImage(dir, image) {
   await mkdir(join(dir, "blobs", "sha256"), { recursive: true });

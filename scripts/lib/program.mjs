@@ -58,7 +58,7 @@ const compiled = new Map();
  * @param path from the project's folder
  * @returns the path of the compiled program
  */
-export function compileProgram(path, { mutant } = {}) {
+export function compileProgram(path, /** @type {{ mutant?: any }} */ { mutant } = {}) {
   const name = `${path} ${mutant?.name ?? ""}`;
   if (!compiled.has(name)) compiled.set(name, compile(path, mutant));
   return compiled.get(name);

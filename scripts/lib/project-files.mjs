@@ -6,7 +6,7 @@ import { join } from "node:path";
 function askGit(root) {
   // An archive may have been unpacked inside another repository.
   if (!existsSync(join(root, ".git"))) return undefined;
-  const options = { cwd: root, encoding: "utf8", maxBuffer: 2 ** 30 };
+  const options = /** @type {const} */ ({ cwd: root, encoding: "utf8", maxBuffer: 2 ** 30 });
   const { status, stdout } = spawnSync("git", ["ls-files", "-coz", "--exclude-standard"], options);
   if (status !== 0) return undefined;
   return stdout.split("\0").filter((path) => path !== "" && existsSync(join(root, path)));
@@ -27,5 +27,8 @@ function walk(root) {
   return list("");
 }
 
-/** Returns the tracked and new files that are not ignored, relative to `root`. */
+/**
+ * Returns the tracked and new files that are not ignored, relative to `root`.
+ * @returns {string[]}
+ */
 export const listProjectFiles = (root) => (askGit(root) ?? walk(root)).sort();

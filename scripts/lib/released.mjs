@@ -17,8 +17,10 @@ const COMMITS = new Map([
   ["1db22f29", "1db22f291f421ebcdfcb9fdfa2c62e933671be00"],
 ]);
 
+/** @typedef {"b0686d1" | "f9e846cc" | "799d1cc9" | "19376bf9" | "df53355a" | "1db22f29"} Release */
+
 /** The releases, oldest first. */
-export const RELEASES = [...COMMITS.keys()];
+export const RELEASES = /** @type {Release[]} */ ([...COMMITS.keys()]);
 
 const root = join(import.meta.dirname, "../..");
 const caches = process.env.XDG_CACHE_HOME || join(homedir(), ".cache");

@@ -26,7 +26,10 @@ export function addToolsToPath() {
   process.env.PATH = listFolders().join(delimiter);
 }
 
-/** Returns the paths of the programs that have one of the names, with the preferred path first. */
+/**
+ * Returns the paths of the programs that have one of the names, with the preferred path first.
+ * @returns {string[]}
+ */
 export const findPrograms = (...names) =>
   names
     .flatMap((name) => listFolders().map((folder) => join(folder, name)))

@@ -17,7 +17,10 @@ import { cacheDir } from "./tools.mjs";
 export const DEBIAN_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
 /** Returns options with which apt keeps all its state in `dir`. */
-function prepareApt(dir, { architecture, suite }) {
+function prepareApt(
+  dir,
+  /** @type {{ architecture?: string, suite?: string }} */ { architecture, suite },
+) {
   for (const name of ["lists", "archives"]) {
     mkdirSync(join(dir, name, "partial"), { recursive: true });
   }
@@ -42,9 +45,12 @@ function prepareApt(dir, { architecture, suite }) {
 
 /**
  * Returns the folder with the packages' files, which stays for later calls.
- * @param packages names, optionally with `=VERSION`; `a|b` takes b where the source lacks a
- * @param options.suite a release of Debian, in place of the host's sources
- * @param options.keepsArchives the folder gets the packages themselves
+ * @param {readonly string[]} packages names, optionally with `=VERSION`; `a|b` takes b where the source lacks a
+ * @param {object} [options]
+ * @param {string} [options.architecture]
+ * @param {string} [options.suite] a release of Debian, in place of the host's sources
+ * @param {boolean} [options.withDependencies]
+ * @param {boolean} [options.keepsArchives] the folder gets the packages themselves
  */
 export function unpackPackages(packages, options = {}) {
   const key = createHash("sha256").update(JSON.stringify([packages, options]));

@@ -22,6 +22,7 @@ import { unpackPackages } from "../lib/unpacked-packages.mjs";
 import { INSTALL_FLAGS } from "./npm-packages.mjs";
 
 const root = join(import.meta.dirname, "../..");
+/** @type {import("node:child_process").StdioOptions} */
 const stdio = ["ignore", 2, 2];
 const quote = (text) => `'${text.replaceAll("'", "'\\''")}'`;
 

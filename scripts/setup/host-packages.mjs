@@ -63,6 +63,7 @@ function withQemuVersion(name) {
 /** Even packages of plain programs bring services, such as Ubuntu's QEMU. None is enabled. */
 export function installWithApt(names) {
   const overrides = mkdtempSync(join(tmpdir(), "templatecenter-apt-"));
+  /** @type {import("node:child_process").ExecFileSyncOptions} */
   const options = {
     stdio: ["ignore", 2, 2],
     env: { ...process.env, DEBIAN_FRONTEND: "noninteractive", NEEDRESTART_SUSPEND: "1" },

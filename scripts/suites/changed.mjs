@@ -35,7 +35,10 @@ function listTestCode(start) {
   return paths;
 }
 
-/** Returns a function from a changed file to the slow tests that the change concerns. */
+/**
+ * Returns a function from a changed file to the slow tests that the change concerns.
+ * @param {readonly import("./manifest.mjs").Entry[]} entries
+ */
 export function createSelector(entries) {
   const slow = entries
     .filter(({ slice }) => slice !== undefined)

@@ -2,6 +2,16 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
+/**
+ * @typedef {object} Entry
+ * @property {string} name the path of a test file, or of a program followed by its arguments
+ * @property {string} suite
+ * @property {number | undefined} slice
+ * @property {number} seconds
+ * @property {readonly string[]} needs
+ * @property {readonly string[]} sources
+ */
+
 export const root = join(import.meta.dirname, "../..");
 export const MANIFEST = "test/manifest.txt";
 /** Holds the number of the slice that CI runs. */
@@ -36,6 +46,7 @@ const parseManifest = (text) =>
     .split(/\r\n?|\n/)
     .flatMap((line, index) => (isEntry(line) ? parseLine(line, index + 1) : []));
 
+/** @returns {Entry[]} */
 export const readManifest = () => parseManifest(readFileSync(join(root, MANIFEST), "utf8"));
 
 /** Every other entry is a program with its arguments. */

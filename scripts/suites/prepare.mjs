@@ -36,6 +36,7 @@ async function measureTimeScale() {
   // This module needs the npm packages that the setup has only just installed.
   const { compileProgram } = await import("../lib/program.mjs");
   const program = await compileProgram("test/harness/measure-boot.ts");
+  /** @type {import("node:child_process").SpawnSyncOptionsWithStringEncoding} */
   const options = { cwd: root, stdio: ["ignore", "pipe", 2], encoding: "utf8" };
   const { status, stdout } = spawnSync(process.execPath, [program], options);
   if (status !== 0) fail("the tests need guests, but this host could not boot a guest");

@@ -43,6 +43,7 @@ const unlessRefused = async (request, verb) => {
 
 /**
  * Maps each fault to the check that must notice it and to the verbs that differ from the reference.
+ * @type {Record<string, [check: string, ...rest: any[]]>}
  */
 export const FAULTS = {
   "talks on standard output": ["capabilities", { capabilities: "talk" }],

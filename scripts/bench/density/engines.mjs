@@ -22,7 +22,10 @@ async function measurePause(daemon, sandbox) {
   return { ms, mib: sum(created.map(({ blocks }) => blocks / 2_048)) };
 }
 
-export async function startOurEngine(image, { name, main, flags = [] }) {
+export async function startOurEngine(
+  image,
+  /** @type {{ name: string, main?: string, flags?: string[] }} */ { name, main, flags = [] },
+) {
   const daemon = await startDaemon(["--sandbox-pool-size", "0", ...flags], undefined, [], main);
   const request = await convertImage(daemon, image);
   return {

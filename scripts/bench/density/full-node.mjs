@@ -17,7 +17,7 @@ const ENTER_CGROUP = ["sh", "-ec", 'echo $$ >"$0/cgroup.procs"; exec "$@"'];
 
 function readUsedMib({ dir }) {
   const fields = readFileSync(`${dir}/memory.stat`, "utf8").matchAll(/^(?:rss|anon|shmem) (\d+)/gm);
-  return [...fields].reduce((mib, [, bytes]) => mib + bytes / 2 ** 20, 0);
+  return [...fields].reduce((mib, [, bytes]) => mib + Number(bytes) / 2 ** 20, 0);
 }
 
 async function measure(daemon, cgroup, image) {
@@ -33,7 +33,7 @@ async function measure(daemon, cgroup, image) {
   );
   const seconds = (performance.now() - began) / 1_000;
   clearInterval(sampler);
-  for (const { reason } of reads) if (reason !== undefined) console.error(reason);
+  for (const read of reads) if (read.status === "rejected") console.error(read.reason);
   const finished = reads.filter(({ status }) => status === "fulfilled").length;
   const { items } = await daemon.call("GET", "/v1/sandboxes");
   // A pause ends the VM's process.

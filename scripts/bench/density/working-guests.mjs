@@ -57,7 +57,7 @@ function compare(name, engines, values, format, verdict) {
 }
 
 const atMostMib = ([ours], most) => ({ target: `at most ${most} MiB`, met: ours <= most });
-const againstRelease = ([ours, released], most, target) =>
+const againstRelease = (/** @type {number[]} */ [ours, released], most, target) =>
   released === undefined ? { target: "none", met: true } : { target, met: ours <= released * most };
 
 function comparePauses(name, engines, pauses) {
@@ -148,6 +148,7 @@ async function* measureWakes(all) {
   };
   const startSome = (script) => (engine) =>
     Promise.all(Array.from({ length: WAKES.guests }, () => start(engine, script)));
+  /** @type {[string, any[][]][]} */
   const kinds = [];
   for (const [kind, script] of Object.entries(WAKE_KINDS))
     kinds.push([kind, await Promise.all(engines.map(startSome(script)))]);
@@ -190,6 +191,7 @@ export async function measure({ names, debian, release }) {
   const registry = await startCountingRegistry();
   const image = registry.add("python", [debian, await randomLayer(ADDED_MIB, 1)]);
   const flags = process.env.DAEMON_FLAGS?.match(/\S+/g) ?? [];
+  /** @type {Promise<any>[]} */
   const starts = [startOurEngine(image, { name: "this version", flags })];
   if (release !== undefined) {
     starts.push(startOurEngine(image, { ...release, name: `release ${RELEASE}` }));

@@ -93,10 +93,7 @@ export async function measure({ main, flags }) {
       old.keptBytes * MAX_KEPT_SHARE,
     ),
   ];
-  for (const [name, { first, restBytes }] of [
-    ["here", ours],
-    ["in 0.4.0", old],
-  ]) {
+  for (const [name, { first, restBytes }] of Object.entries({ here: ours, "in 0.4.0": old })) {
     const memory = [restBytes, first.peakBytes, first.endBytes].map(mib).join(", ");
     console.log(`  the base ${name}: ${seconds(first.cpuMs)}, ${mib(first.diskBytes)} of disk`);
     console.log(`    memory before, at most and afterwards: ${memory}`);

@@ -25,7 +25,7 @@ function compare(name, [ours, theirs], format, most) {
 }
 
 const pick = (costs, field) => costs.map((one) => one[field]);
-const printCpu = ([ours, theirs], count = 1) =>
+const printCpu = (/** @type {{ cpuMs: number }[]} */ [ours, theirs], count = 1) =>
   console.log(
     `  processor time: ${seconds(ours.cpuMs / count)} against ${seconds(theirs.cpuMs / count)}`,
   );

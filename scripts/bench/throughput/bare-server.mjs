@@ -16,7 +16,11 @@ if (isMainThread) {
     incoming.on("data", (bytes) => (body += bytes));
     incoming.on("end", () => worker.postMessage([incoming.url, JSON.parse(body)]));
   });
-  server.listen(0, "127.0.0.1", () => process.send(`http://127.0.0.1:${server.address().port}`));
+  server.listen(0, "127.0.0.1", () =>
+    process.send(
+      `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (server.address()).port}`,
+    ),
+  );
   process.on("disconnect", () => process.exit());
 } else {
   const options = { method: "POST", headers: { "content-type": "application/json" } };

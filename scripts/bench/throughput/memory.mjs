@@ -14,7 +14,8 @@ const REST_S = 60;
 
 /** Both nodes share the pages of Node.js and its libraries, so these count alike. */
 const readPssMb = (pid) =>
-  (/^Pss:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, "utf8"))[1] * 1_024) / 1e6;
+  (Number(/^Pss:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, "utf8"))[1]) * 1_024) /
+  1e6;
 
 async function* measureMemory(sides) {
   await sides.stop();

@@ -1,1 +1,0 @@
-export function findStaticBusybox(root?: string): string | undefined;

@@ -1,1 +1,0 @@
-export function assembleClientsImage(): Promise<string>;

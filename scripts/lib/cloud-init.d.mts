@@ -1,2 +1,0 @@
-export function unpackCloudInit(): string;
-export function downloadKernelPackages(): string;

@@ -1,5 +1,0 @@
-export function assembleDebianImage(
-  name: string,
-  packages: readonly string[],
-  setup?: string,
-): Promise<string>;

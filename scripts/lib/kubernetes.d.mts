@@ -1,1 +1,0 @@
-export function unpackKubernetes(): { path: string[]; networkPlugins: string };

@@ -1,1 +1,0 @@
-export function publishedManifest(text: string): string;

@@ -1,1 +1,0 @@
-export const PROBE_SIGNAL: NodeJS.Signals;

@@ -1,4 +1,0 @@
-export function compileProgram(
-  path: string,
-  options?: { readonly mutant?: object },
-): Promise<string>;

@@ -1,1 +1,0 @@
-export function listProjectFiles(root: string): string[];

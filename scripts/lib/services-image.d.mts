@@ -1,1 +1,0 @@
-export function assembleServicesImage(): Promise<string>;
