@@ -108,7 +108,8 @@ test("a build fails beyond the quota, and its cache gives way", async () => {
 
 /** Starts a writer that closes the file `note`, and then fills the reserve until it has to wait. */
 async function writeUntilWaiting(id: string) {
-  const parts = `for n in 1 2 3 4 5 6; do ${write("/data/$n", 6)}; busybox sleep 0.3; done`;
+  // Enough to also take the space that an earlier test's files free in the background.
+  const parts = `for n in $(busybox seq 12); do ${write("/data/$n", 6)}; busybox sleep 0.3; done`;
   await disk.fill(110 * MIB);
   const writing = exec(
     id,
@@ -173,7 +174,7 @@ test("writes that only a saved memory has follow a backup, and go only when the 
   for (const line of ["sandbox resume --boot big", "rm -f big", "volume delete fill"])
     await operate(daemon, line);
 
-  await operate(daemon, `restore ${file}`);
+  await operate(daemon, `restore --merge ${file}`);
   await rm(file);
   await operate(daemon, "rm -f big");
   await operate(daemon, "sandbox run web --name reader -v fill:/data");
