@@ -2,7 +2,7 @@
 import { Command, CommanderError, InvalidArgumentError, type Option } from "commander";
 import { ERRORS, isAppError, shellWord, type AppError } from "../domain/core.ts";
 import { chooseServer } from "./cubemastercli/server.ts";
-import { CUBE_NAME, translateLegacyArgs, takeAddress } from "./cubemastercli/arguments.ts";
+import { CUBE_NAME, translateCubeArgs, takeAddress } from "./cubemastercli/arguments.ts";
 import { findCommandName, registerCommands } from "./program/commands.ts";
 import {
   type TypedCommand,
@@ -92,7 +92,7 @@ export async function runCli(
     const { addressed, args } = takeAddress(argv);
     const server = await chooseServer(addressed);
     const own = server === undefined ? [] : ["--server", server];
-    const separated = separateArguments(program, translateLegacyArgs(args));
+    const separated = separateArguments(program, translateCubeArgs(args));
     ({ isRun } = separated);
     await program.parseAsync([...own, ...separated.args], { from: "user" });
     return 0;

@@ -90,7 +90,7 @@ function translateSwitch(name: string, value: string | undefined): string[] {
 }
 
 /** Writes flags in the form that this program reads. Other command lines are returned unchanged. */
-export function translateLegacyArgs(argv: readonly string[]): string[] {
+export function translateCubeArgs(argv: readonly string[]): string[] {
   if (!isOfGroup(argv)) return [...argv];
   const done: string[] = [];
   for (let at = 0; at < argv.length; at++) {

@@ -17,7 +17,7 @@ import { chooseServer } from "./server.ts";
 import type { CubeShell } from "./shell.ts";
 import { registerSnapshots } from "./snapshots.ts";
 import { registerTemplates } from "./templates.ts";
-import { CUBE_NAME, translateLegacyArgs, takeAddress } from "./arguments.ts";
+import { CUBE_NAME, translateCubeArgs, takeAddress } from "./arguments.ts";
 import { type TypedCommand, describeFieldErrors } from "../kit/field-errors.ts";
 
 const EXIT_FAILED = 1;
@@ -87,7 +87,7 @@ export async function runCubeCli(
       program.outputHelp();
       return 0;
     }
-    await program.parseAsync([...own, ...translateLegacyArgs(withoutGroup(args))], {
+    await program.parseAsync([...own, ...translateCubeArgs(withoutGroup(args))], {
       from: "user",
     });
     return 0;

@@ -44,8 +44,8 @@ export function translated(request: Fields): Record<string, unknown> {
   const {
     requestID: _id,
     RequestID: _other,
-    cubevs_context: legacy,
-    cube_network_config: network = legacy,
+    cubevs_context: cubevsContext,
+    cube_network_config: network = cubevsContext,
     containers,
     ...rest
   } = request;

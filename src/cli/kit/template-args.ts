@@ -1,5 +1,5 @@
 /** Shared by the commands on templates: the template's id, waiting for the job, lists in pages. */
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import { AppError, isTooDeep, JSON_LEVELS } from "../../domain/core.ts";
 import type { JobInfo } from "../../domain/index.ts";
 import { readTextFile } from "../../system/text-file.ts";
@@ -48,8 +48,7 @@ export interface WaitFlags {
 export const withWait = (command: Command): Command =>
   command
     .option("--wait", "wait until the job ends (default on a terminal)")
-    .option("--detach", "print the job and return at once")
-    .addOption(new Option("--no-wait", "the same as --detach").hideHelp());
+    .option("--detach", "print the job and return at once");
 
 /**
  * Prints the job at once, or follows it to its end first.
@@ -64,7 +63,7 @@ export async function showJob(
   const { io } = context;
   const print = (one: JobInfo, name: string | undefined) =>
     flags.json === true ? io.out(json(one)) : printJobResult(io, one, name);
-  if (flags.detach === true || flags.wait === false || (flags.wait !== true && !io.isTty)) {
+  if (flags.detach === true || (flags.wait !== true && !io.isTty)) {
     print(job, flags.name);
     if (flags.json !== true) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);
     return;

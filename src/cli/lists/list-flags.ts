@@ -25,6 +25,6 @@ export const addListFlags = (command: Command, keys: string): Command =>
     )
     .option("--no-trunc", "show whole ids on a terminal");
 
-/** Scripts that use none of these options get the table that was released. */
-export const wantsReleasedTable = (io: CliIo, { quiet, format }: ListFlags): boolean =>
+/** Scripts that use none of these options get a table whose columns never change. */
+export const wantsScriptTable = (io: CliIo, { quiet, format }: ListFlags): boolean =>
   io.isOutputTty !== true && quiet !== true && format === undefined;

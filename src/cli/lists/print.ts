@@ -4,7 +4,7 @@ import type { CliIo } from "../../client/api/io.ts";
 import { splitPair } from "../kit/pair-files.ts";
 import { json, table } from "../kit/table.ts";
 import { formatItems, type NamedFields } from "./format.ts";
-import { wantsReleasedTable, type ListFlags } from "./list-flags.ts";
+import { wantsScriptTable, type ListFlags } from "./list-flags.ts";
 
 type Filter<T> = (item: T, value: string) => boolean;
 
@@ -86,7 +86,7 @@ function formatTable<T>(io: CliIo, view: ListView<T>, items: readonly T[], isSho
 }
 
 /**
- * @param released the table for scripts; absent for commands that were never released with one
+ * @param scriptTable the table for scripts, if the command has one
  * @throws AppError invalid_request
  */
 export function printList<T>(
@@ -94,12 +94,12 @@ export function printList<T>(
   view: ListView<T>,
   page: { readonly items: readonly T[]; readonly next_token?: string | undefined },
   flags: ListFlags,
-  released?: (items: readonly T[]) => string,
+  scriptTable?: (items: readonly T[]) => string,
 ): void {
   const items = filterItems(view, page.items, flags.filter);
   const { format = "table" } = flags;
   if (flags.json === true) return io.out(json({ ...page, items }));
-  if (released !== undefined && wantsReleasedTable(io, flags)) return io.out(released(items));
+  if (scriptTable !== undefined && wantsScriptTable(io, flags)) return io.out(scriptTable(items));
   if (flags.quiet === true) io.out(items.map((item) => `${view.id(item)}\n`).join(""));
   else if (format !== "table") io.out(formatItems(format, items, namedFields(io, view)));
   else io.out(formatTable(io, view, items, io.isOutputTty === true && flags.trunc !== false));

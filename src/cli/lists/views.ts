@@ -201,7 +201,7 @@ function hasReference(template: TemplateInfo, typed: string): boolean {
 
 const sizeText = (bytes: number | undefined): string => (bytes ? formatBytes(bytes) : "");
 
-/** @param isTerminal scripts read the table by the positions of its released columns */
+/** @param isTerminal scripts read the table by the positions of its columns */
 export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
   id: (one) => one.template_id,
   createdAt: (one) => one.created_at,

@@ -14,7 +14,7 @@ import { pair, positive } from "../kit/create-options.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import type { Client } from "../../client/api/client.ts";
 import type { CliIo } from "../../client/api/io.ts";
-import { addListFlags, wantsReleasedTable, type ListFlags } from "../lists/list-flags.ts";
+import { addListFlags, wantsScriptTable, type ListFlags } from "../lists/list-flags.ts";
 import { type GuestFlags, addGuestFlags, toGuestField } from "./guest-flags.ts";
 import {
   addCommandFlags,
@@ -144,19 +144,19 @@ interface SandboxListFlags extends ListFlags {
 
 export const SANDBOX_FILTERS = "id, name, status, exited, label, template, node, owner, volume";
 
-/** @param released the table for scripts */
+/** @param scriptTable the table for scripts */
 export async function printSandboxes(
   io: CliIo,
   client: Client,
   page: SandboxPage,
   flags: ListFlags,
-  released?: typeof sandboxTable,
+  scriptTable?: typeof sandboxTable,
 ): Promise<void> {
   const { fetchTemplates, printList, sandboxView } = await import("../lists/views.ts");
-  const isReleased = released !== undefined && wantsReleasedTable(io, flags);
-  const showsTemplates = !isReleased && flags.quiet !== true && flags.json !== true;
+  const isForScript = scriptTable !== undefined && wantsScriptTable(io, flags);
+  const showsTemplates = !isForScript && flags.quiet !== true && flags.json !== true;
   const needed = showsTemplates || flags.filter !== undefined ? page.items : [];
-  printList(io, sandboxView(await fetchTemplates(client, needed)), page, flags, released);
+  printList(io, sandboxView(await fetchTemplates(client, needed)), page, flags, scriptTable);
   for (const { node_id, reason } of page.unanswered ?? []) {
     io.err(`warning: no response from ${node_id}: ${reason}\n`);
   }

@@ -1,4 +1,4 @@
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import { ALL_NODES, AppError, formatBytes } from "../../domain/core.ts";
 import type { LineageEntry, Page, SnapshotInfo, SnapshotOperation } from "../../domain/index.ts";
 import { registerExport } from "../templates/bundle.ts";
@@ -30,11 +30,10 @@ export function registerSnapshot(program: Command, context: CliContext): void {
   withJson(group.command("info"))
     .description("show one snapshot, its replicas and the sandboxes that run on it")
     .argument("[snapshot]", "id or name")
-    .addOption(new Option("--snapshot-id <id>", "the snapshot, as an option").hideHelp())
     .option("--include-request", "also print the create request for its sandboxes")
     .action(async (given: string | undefined, flags: InfoFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const id = required(given ?? flags.snapshotId, "snapshot id");
+        const id = required(given, "snapshot id");
         const query = { include_request: flags.includeRequest };
         const found = await client.call("GET /v1/snapshots/{id}", { params: { id }, query });
         context.io.out(flags.json === true ? json(found) : snapshotText(found));
@@ -59,13 +58,10 @@ export function registerSnapshot(program: Command, context: CliContext): void {
     .alias("rm")
     .description("delete snapshots; one that a sandbox runs on is refused")
     .argument("[snapshots...]", "ids or names")
-    .addOption(new Option("--snapshot-id <id>", "a snapshot, as an option").hideHelp())
-    .addOption(new Option("--instance-type <type>", "accepted without effect").hideHelp())
-    .action(async (ids: string[], flags: { snapshotId?: string }, command: Command) =>
+    .action(async (ids: string[], _flags: object, command: Command) =>
       context.withClient(command, async (client) => {
-        const all = flags.snapshotId === undefined ? ids : [...ids, flags.snapshotId];
-        required(all[0], "snapshot id");
-        for (const id of all) {
+        required(ids[0], "snapshot id");
+        for (const id of ids) {
           await client.call("DELETE /v1/snapshots/{id}", { params: { id } });
           context.io.out(`snapshot deleted: ${id}\n`);
         }
@@ -76,7 +72,6 @@ export function registerSnapshot(program: Command, context: CliContext): void {
 interface InfoFlags {
   json?: boolean;
   includeRequest?: true;
-  snapshotId?: string;
 }
 
 interface RequestFlags {
@@ -86,8 +81,6 @@ interface RequestFlags {
 }
 
 interface CreateFlags extends RequestFlags {
-  sandboxId?: string;
-  displayName?: string;
   memory: boolean;
   copies?: number;
 }
@@ -96,18 +89,20 @@ function registerCreate(group: Command, context: CliContext): void {
   withJson(group.command("create"))
     .description("save the memory and disk of a running sandbox, which continues to run")
     .argument("[sandbox]", "id or name")
-    .addOption(new Option("--sandbox-id <id>", "the sandbox, as an option").hideHelp())
     .option("--name <name>", "stands for its id, unless several snapshots have it")
-    .addOption(new Option("--display-name <name>", "the same as --name").hideHelp())
     .option("--no-memory", "takes only the disk: its sandboxes have none of the processes")
     .option("--copies <n>", "keep it on this many nodes, and replace lost copies", positive)
     .option("--request-id <id>", "repeat a request with the same id to get the same snapshot")
     .action(async (given: string | undefined, flags: CreateFlags, command: Command) =>
       context.withClient(command, async (client) => {
-        const sandbox = required(given ?? flags.sandboxId, "sandbox id");
-        const display_name = flags.name ?? flags.displayName;
+        const sandbox = required(given, "sandbox id");
         const mode = flags.memory ? undefined : ("filesystem" as const);
-        const body = { display_name, mode, copies: flags.copies, request_id: flags.requestId };
+        const body = {
+          display_name: flags.name,
+          mode,
+          copies: flags.copies,
+          request_id: flags.requestId,
+        };
         const done = await client.call("POST /v1/sandboxes/{id}/snapshots", {
           params: { id: sandbox },
           body,

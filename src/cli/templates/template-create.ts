@@ -1,4 +1,4 @@
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import { AppError } from "../../domain/core.ts";
 import type { TemplateInfo } from "../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -23,8 +23,6 @@ export function registerCreatePrepared(group: Command, context: CliContext): voi
     .option("--name <name>", "name of the template; commands accept it in place of the id")
     .option("--instance-type <type>", "replaces the request's instance type")
     .option("--node <node>", "node that may hold it, by id or address (repeat for more)", collect)
-    .addOption(new Option("--template-version <version>", "version of the template").hideHelp())
-    .addOption(new Option("--snapshot-dir <dir>", "accepted without effect").hideHelp())
     .action(async (flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const { io } = context;

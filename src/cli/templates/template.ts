@@ -1,4 +1,4 @@
-import { Option, type Command } from "commander";
+import type { Command } from "commander";
 import {
   formatArchitectures,
   AppError,
@@ -75,24 +75,19 @@ export function registerTemplate(program: Command, context: CliContext): void {
   registerWatch(group, context);
 }
 
-type CreateRun = CreateFlags & WaitFlags & { readonly alias?: string };
+type CreateRun = CreateFlags & WaitFlags;
 
 function registerCreate(group: Command, context: CliContext): void {
   const { io } = context;
   withWait(withJson(addCreateFlags(group.command("create-from-image"))))
     .description("create a template from an OCI image")
-    .addOption(new Option("--alias <name>", "the same as --name").hideHelp())
-    .addOption(new Option("--enable-ivshmem", "accepted without effect").hideHelp())
-    .addOption(new Option("--interval <time>", "polling interval").argParser(seconds).hideHelp())
     .action(async (flags: CreateRun, command: Command) =>
       context.withClient(command, async (client) => {
         warnAboutSmallCpu(io, flags.cpu);
-        const { alias, ...own } = flags;
-        const name = own.name ?? alias;
-        const body = await createRequest(io, { ...own, ...(name === undefined ? {} : { name }) });
+        const body = await createRequest(io, flags);
         const headers = { "idempotency-key": newKey() };
         const job = await client.call("POST /v1/templates/from-image", { body, headers });
-        await showJob(context, client, job, { ...flags, name });
+        await showJob(context, client, job, flags);
       }),
     );
 }
@@ -138,15 +133,15 @@ export function registerTemplateList(list: Command, context: CliContext): void {
         ];
         const isWide = output === "wide";
         const io = isWide ? { ...context.io, isOutputTty: false } : context.io;
-        const released = (some: readonly TemplateInfo[]) => templateTable(some, isWide);
-        const wasReleased = isWide || list.name() === "list";
+        const scriptTable = (some: readonly TemplateInfo[]) => templateTable(some, isWide);
+        const hasScriptTable = isWide || list.name() === "list";
         const view = templateView(io.isOutputTty);
         printList(
           io,
           view,
           { items },
           { ...flags, filter: filters, json: asJson },
-          wasReleased ? released : undefined,
+          hasScriptTable ? scriptTable : undefined,
         );
         if (reference === undefined || asJson || (flags.quiet ?? flags.format) !== undefined)
           return;

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { cubeOutput } from "../../../src/cli/cubemastercli/output.ts";
-import { translateLegacyArgs, takeAddress } from "../../../src/cli/cubemastercli/arguments.ts";
+import { translateCubeArgs, takeAddress } from "../../../src/cli/cubemastercli/arguments.ts";
 import type { CliIo } from "../../../src/client/api/io.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
@@ -329,19 +329,22 @@ describe("making templates", () => {
       containers: [{ name: "main", probe }],
     };
     await writeFile(file, JSON.stringify(request));
-    const flags = "--version v3 --instance-type cubebox --node a --allow-out-cidr 10.1.0.0/16";
+    const flags = "--instance-type cubebox --node a --allow-out-cidr 10.1.0.0/16";
+    const line = `tpl create -f ${file} ${flags}`;
+    expect((await old(`${line} --version v3 --snapshot-dir /x`)).code).toBe(0);
+    expect(lastCall()?.argument).toMatchObject({
+      annotations: {
+        "cube.master.appsnapshot.version": "v3",
+        "cube.master.appsnapshot.template.version": "v3",
+      },
+    });
     for (const name of ["cubemastercli", "templatecenter"]) {
-      const line = `tpl create -f ${file} ${flags} --snapshot-dir /x`;
       expect((await shell.run(line, "", { calledAs: name })).code).toBe(0);
       expect(lastCall()?.argument).not.toHaveProperty("containers.0.probe.probe_handler");
       expect(lastCall()?.argument).toMatchObject({
         instance_type: "cubebox",
         distribution_scope: ["a"],
-        annotations: {
-          a: "b",
-          "cube.master.appsnapshot.version": "v3",
-          "cube.master.appsnapshot.template.version": "v3",
-        },
+        annotations: { a: "b" },
         cube_network_config: {
           allow_internet_access: false,
           allow_out: ["10.0.0.0/8", "10.1.0.0/16"],
@@ -428,7 +431,7 @@ describe("snapshots", () => {
 
 describe("under its own name, the program", () => {
   const own = (line: string) => shell.run(line);
-  test("takes the same arguments, and prints its own output", async () => {
+  test("has the old tool's commands, and prints its own output", async () => {
     shell.fixture.service.jobs.push(whole());
     const status = (await own("tpl status --job-id job-9")).out.split("\n");
     for (const line of WHOLE) {
@@ -436,8 +439,8 @@ describe("under its own name, the program", () => {
       if (!line.startsWith("progress")) expect(status).toContain(line);
     }
     expect((await own("tpl info --template-id web")).out).toContain("instance_type: cubebox\n");
-    expect((await own("tpl commit --sandbox-id sb-1 --no-wait")).out).toMatch(/^build_id: job-/m);
-    const line = "tpl create-from-image --image a --alias b --with-cube-ca=false --no-wait";
+    expect((await own("tpl commit --sandbox-id sb-1 --detach")).out).toMatch(/^build_id: job-/m);
+    const line = "tpl create-from-image --image a --name b --with-cube-ca=false --detach";
     expect((await own(line)).code).toBe(0);
     expect(lastCall()?.argument).toMatchObject({ display_name: "b", with_cube_ca: false });
     for (const [message, text] of [
@@ -445,9 +448,9 @@ describe("under its own name, the program", () => {
       ["rollback --sandbox-id sb-1 --snapshot-id snap-1", "operation: ROLLBACK\n"],
       ["operation status --operation-id op-1", "operation_id: op-1\n"],
       ["snapshot storage", "USAGE_PCT"],
-      ["snapshot create --sandbox-id sb-1 --display-name x", "snapshot_id: snap-1\n"],
-      ["snapshot info --snapshot-id snap-1", "snapshot_id: snap-1\n"],
-      ["snapshot delete --snapshot-id snap-1", "snapshot deleted: snap-1\n"],
+      ["snapshot create sb-1 --name x", "snapshot_id: snap-1\n"],
+      ["snapshot info snap-1", "snapshot_id: snap-1\n"],
+      ["snapshot delete snap-1", "snapshot deleted: snap-1\n"],
     ] as const) {
       expect([message, (await own(message)).out]).toEqual([message, expect.stringContaining(text)]);
     }
@@ -488,21 +491,21 @@ describe("the address", () => {
       args: ["--data-dir", "/d", "runtime", "--port", "2"],
     });
     const line = ["sandbox", "exec", "sb-1", "tpl", "-json", "--wait=false"];
-    expect(translateLegacyArgs(line)).toEqual(line);
+    expect(translateCubeArgs(line)).toEqual(line);
     const others = ["tpl", "list", "--text", "-json", "-o", "wide"];
-    expect(translateLegacyArgs(others)).toEqual(others);
-    expect(translateLegacyArgs(["tpl", "create", "--version"])).toEqual([
+    expect(translateCubeArgs(others)).toEqual(others);
+    expect(translateCubeArgs(["tpl", "create", "--version"])).toEqual([
       "tpl",
       "create",
       "--version",
     ]);
-    expect(translateLegacyArgs(["tpl", "info", "--", "-json"])).toEqual([
+    expect(translateCubeArgs(["tpl", "info", "--", "-json"])).toEqual([
       "tpl",
       "info",
       "--",
       "-json",
     ]);
-    expect(translateLegacyArgs(["tpl", "x", "--arg", "-json", "-json=false", "-json=T"])).toEqual([
+    expect(translateCubeArgs(["tpl", "x", "--arg", "-json", "-json=false", "-json=T"])).toEqual([
       ...["tpl", "x", "--arg", "-json", "--json"],
     ]);
   });
