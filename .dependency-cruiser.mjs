@@ -82,6 +82,8 @@ const PURE_PACKAGES = [
 const ENTRANCES = [
   // The data folder.
   "daemon/start/state.ts",
+  // What docker-api has stored with containers.
+  "client/docker-api/containers/client-data.ts",
   // Backups, bundles and buckets.
   // Peers.
   // The conversions that wait for the use of a sandbox.
@@ -133,7 +135,11 @@ export default {
     },
     only("system", ["system", "domain", "formats/packs"], "system knows the domain and packs"),
     only("formats", ["formats", "domain"], "formats know the domain only"),
-    only("client", ["client", "formats", "system", "domain"], "clients use only the daemon's API"),
+    only(
+      "client",
+      ["client", "migrations", "formats", "system", "domain"],
+      "clients use only the daemon's API",
+    ),
     only("images", ["images", "formats", "system", "domain"], "images serve control through ports"),
     only(
       "runtime",

@@ -78,7 +78,7 @@ export async function saveBackup(
 /** What a recovery needs besides this backup. */
 function listLeftOut({ header, records }: Backup) {
   const keys = listKeyFiles([...records.secret.values(), ...records.authority.values()]);
-  // A backup of 0.3.0 does not say how many there were.
+  // Null if the header does not say how many there were.
   const volumes = hasVolumes(header) ? 0 : (header.cluster_volumes ?? null);
   const notes = keys.map(
     (file) => `no backup has the key of secrets: keep a copy of ${file} of the data folder apart`,

@@ -104,7 +104,7 @@ async function explainSurvivors(
 }
 
 /**
- * A daemon of 0.5.0, or a daemon that was already stopping for the host's shutdown, discards memory.
+ * A daemon that was already stopping for the host's shutdown discards memory that it cannot save.
  * Reads the sandboxes' folders, because on a full disk the daemon could not write a report.
  * @param earlier the sandboxes that had no memory before this command
  */

@@ -98,9 +98,6 @@ export async function collectFindings(
     await context.withClient(command, async (client) => {
       const { items } = await client.call("GET /v1/doctor", { query: { url } });
       findings.push(...items);
-      if (url === undefined || items.some(({ check }) => check === "proxy")) return;
-      const detail = `${url} was not tried: the daemon is of an earlier release`;
-      findings.push({ check: "proxy", result: "fail", detail, fix: "upgrade the daemon" });
     });
   } catch (error) {
     if (!isAppError(error)) throw error;
@@ -126,6 +123,6 @@ function runtimeFinding(): Finding {
   const isSupported = major !== 21 && (major !== 22 || minor >= 12);
   if (isSupported) return { ...found, result: "ok" };
   const fix =
-    "21 to 22.11 are not supported: get a newer release from https://nodejs.org/en/download";
+    "21 to 22.11 are not supported: get a supported version from https://nodejs.org/en/download";
   return { ...found, result: "warn", fix };
 }

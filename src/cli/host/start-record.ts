@@ -63,7 +63,7 @@ export async function writeStartRecord(dataDir: string, start: DaemonStart): Pro
   await replaceFile(join(dataDir, RECORD_FILE), text, { mode: 0o600, flush: "none" });
 }
 
-/** Undefined unless the folder's last daemon has written the record, as earlier releases do not. */
+/** Undefined unless the folder's last daemon has written the record. */
 export async function readStartRecord(dataDir: string): Promise<StartRecord | undefined> {
   const read = async (name: string): Promise<unknown> =>
     JSON.parse(await readFile(join(dataDir, name), "utf8"));

@@ -55,7 +55,7 @@ export function separateArguments(program: Command, argv: readonly string[]): Se
     } else if (hasTarget) return separateAt(at);
     else {
       hasTarget = true;
-      // The released `sandbox run` also takes options after the template.
+      // Unlike `run`, `sandbox run` also takes options after the template.
       if (path !== "sandbox run") return separateAt(at + 1);
     }
   }

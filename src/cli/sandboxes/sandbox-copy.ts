@@ -67,7 +67,7 @@ export function registerCopy(group: Command, context: CliContext): void {
 async function parseSandboxPath(client: Client, text: string): Promise<SandboxPath | undefined> {
   const [, id, path] = /^([A-Za-z0-9][\w.-]*(?:@[\w.-]+)?):(.*)$/s.exec(text) ?? [];
   if (id === undefined || path === undefined) return undefined;
-  // Earlier releases had no such names, and took `Log_1:2` and an existing `A:/b` for local paths.
+  // Such a name is more likely that of a file: `Log_1:2` and an existing `A:/b` are local paths.
   if (/^[^@]*[A-Z_.]/.test(id) && (!path.startsWith("/") || existsSync(`${id}:`))) return undefined;
   if (path.startsWith("/")) {
     return { id: await expandId(client, "sandbox", id), path };

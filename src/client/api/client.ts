@@ -28,7 +28,6 @@ import {
 import { INTERACTIVE_ROUTES } from "./interactive-routes.ts";
 import type { InteractiveTransport } from "./interactive-transport.ts";
 import type { CliIo } from "./io.ts";
-import { withUpgradeAdvice } from "./older-daemon.ts";
 import { RequestBody } from "./request-body.ts";
 import type { Retry } from "./retry.ts";
 import type {
@@ -194,7 +193,7 @@ export function createClient(target: Target, interrupted?: AbortSignal, retry?: 
         const { statusCode: status = 0 } = response;
         if (status < 500) responses++;
         if (status < 400) return await read(response);
-        throw withUpgradeAdvice(problemError(target, status, await readBody(response)));
+        throw problemError(target, status, await readBody(response));
       } catch (thrown) {
         const cause = thrown instanceof NotDelivered ? thrown.cause : thrown;
         const error = attempts.explain(unreachable(target, cause, call.signal));

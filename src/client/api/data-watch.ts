@@ -2,7 +2,7 @@
  * Ends a long-running client when its daemon's data is deleted or replaced. A daemon that is only
  * stopped or unreachable may return, so its clients go on.
  */
-import { readFile, stat } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { AppError, isAppError } from "../../domain/core.ts";
 import { DATA_ID_FILE } from "../../system/data-folder.ts";
@@ -33,17 +33,11 @@ function ignoreMissing(error: NodeJS.ErrnoException): undefined {
 
 function createLocalCheck(dataDir: string): Check {
   let known: string | undefined;
-  let wasSeen = false;
   return async () => {
     const id = await readFile(join(dataDir, DATA_ID_FILE), "utf8").catch(ignoreMissing);
-    if (id !== undefined) {
-      wasSeen = true;
-      return id === (known ??= id);
-    }
-    // Folders of earlier releases have no id, and a container may see nothing but the socket.
-    const isThere = (await stat(join(dataDir, "daemon.json")).catch(ignoreMissing)) !== undefined;
-    wasSeen ||= isThere;
-    return isThere || !wasSeen;
+    // A container may see nothing but the socket, and so never gets an id.
+    known ??= id;
+    return id === known;
   };
 }
 
@@ -56,11 +50,9 @@ function createRemoteCheck(client: Client, signal: AbortSignal): Check {
   return async () => {
     const self = await client.call("GET /v1/nodes/{id}", { params: { id: "self" }, ...options });
     if (known.has(self.data_id) && ++checks % LIST_EVERY !== 0) return true;
-    const ids = (await client.call("GET /v1/nodes", options)).items.map((one) => one.data_id);
-    // A node of an earlier release has no id, and may be any of the known nodes.
-    const isOpen = known.size === 0 || known.has(undefined) || ids.includes(undefined);
-    if (!isOpen && !ids.some((id) => known.has(id))) return false;
-    known.delete(undefined);
+    const { items: nodes } = await client.call("GET /v1/nodes", options);
+    const ids = nodes.flatMap((node) => node.data_id ?? []);
+    if (known.size > 0 && !ids.some((id) => known.has(id))) return false;
     for (const id of ids) known.add(id);
     return true;
   };

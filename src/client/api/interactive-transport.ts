@@ -1,6 +1,6 @@
 /**
  * Chooses how an interactive body travels over TCP: in a WebSocket, or as a plain request's body if
- * the daemon is 0.4.0 or a proxy refuses WebSockets.
+ * a proxy refuses WebSockets.
  */
 import type { IncomingMessage, RequestOptions } from "node:http";
 import { PassThrough } from "node:stream";
@@ -11,7 +11,7 @@ import { exchange, type Exchange, type Send } from "./http-exchange.ts";
 import { RequestBody } from "./request-body.ts";
 import { exchangeOverSocket } from "./socket-exchange.ts";
 
-/** WebSockets are tried again after this time, because the daemon may have been upgraded. */
+/** WebSockets are tried again after this time, because the proxy may have been reconfigured. */
 const FALLBACK_MS = 60_000;
 const PROBE_MS = 2_000;
 
@@ -77,7 +77,7 @@ export function createInteractiveTransport(origin: string, send: Send): Interact
       // The advice is in the message, because docker's clients and MCP show no hints.
       throw new AppError(
         "config_invalid",
-        `${origin} accepts no WebSocket, and a proxy there buffers requests, so no input would arrive: let the proxy pass WebSockets, and upgrade a daemon of 0.4.0`,
+        `${origin} accepts no WebSocket, and a proxy there buffers requests, so no input would arrive: let the proxy pass WebSockets`,
       );
     }
     plainUntil = realClock.monotonic() + FALLBACK_MS;

@@ -31,7 +31,7 @@ export interface CliIo {
    * Whether standard output is a pipe or file of its own: no terminal, and not where `err` writes.
    */
   readonly isOutputApart?: boolean;
-  /** Whether standard output is a terminal. Scripts get the released, longer formats. */
+  /** Whether standard output is a terminal. Scripts get the longer formats, whose columns never move. */
   readonly isOutputTty?: boolean;
   /** Columns of the terminal; 0 without one. */
   readonly columns: number;

@@ -57,7 +57,7 @@ export class FolderLocks {
       true,
     );
     if (LOCK_OPCODES.includes(opcode)) return this.#lock(request, body, flags);
-    // Agents of release 0.3.0 open no session.
+    // Without a session, the guest keeps its locks to itself.
     if (this.#holder === undefined) return this.#server.respond(message);
     if (opcode === FLUSH) return this.#send(request, body);
     if (opcode === OPCODE.release && flags & FUSE_SESSION.flags.endsClaims)

@@ -111,8 +111,8 @@ export class FolderTree {
 
   /**
    * @param source without links
-   * @param datesIds keeps the id of a deleted file from naming a later file. A guest that a client
-   * of 0.3.0 may have served needs the ids that it knows.
+   * @param datesIds keeps the id of a deleted file from naming a later file. It must not
+   * change during a sandbox's life, because the guest needs the ids that it knows.
    * @throws AppError invalid_request if a link has taken the source's place
    */
   constructor(source: string, isFile: boolean, datesIds = false) {

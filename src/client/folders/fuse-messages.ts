@@ -34,7 +34,7 @@ export const OPCODE = {
 export const REQUEST_BYTES = { min: 40, max: 65_536 };
 export const RESPONSE_HEAD_BYTES = 16;
 export const MAX_DATA_BYTES = 61_440;
-/** From 1000 on, they are for the agent. An earlier agent's kernel ignores them. */
+/** From 1000 on, they are for the agent. The kernel ignores those that reach it. */
 const NOTICE = { inode: 2, entry: 3, lookUp: 1_000, dropCaches: 1_001, summary: 1_002 };
 const NS_PER_S = 1_000_000_000n;
 

@@ -3,7 +3,7 @@ import { constants } from "node:fs";
 import { type FuseRequest, OPCODE, errnoError, pack, packAttributes } from "./fuse-messages.ts";
 import { DIRECT_IO } from "./open-files.ts";
 
-/** Makes the agent cover the file with the guest's own device. Earlier agents keep the file. */
+/** Asks the agent to cover the file with the guest's own device. */
 const NULL_INODE = 3n;
 const OWNERSHIP = { uid: 0, gid: 0, mode: constants.S_IFREG | 0o666 };
 

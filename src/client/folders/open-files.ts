@@ -39,7 +39,7 @@ const WRITE_LOCKOWNER = 2;
 export const DIRECT_IO = 1;
 /**
  * A handle tells the client's next process how to open the file again: it has this mark, the access
- * mode, a digest of the file's birth, and a serial number. Those of 0.3.0 lack the mark.
+ * mode, a digest of the file's birth, and a serial number. A handle without the mark tells nothing.
  */
 const HANDLE = { mark: 1n << 63n, modeShift: 61n, birthShift: 40n, birthBits: 21, serialBits: 40 };
 /** The largest prime of 21 bits. */

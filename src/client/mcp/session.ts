@@ -276,11 +276,9 @@ export class McpSession {
     return findPolicyExcess(this.#options.policy, sandbox);
   }
 
-  /** A sandbox of 0.3.0 has no `delete_after_s`, and a driver that cannot pause no `on_timeout`. */
   #isKept = (sandbox: SandboxInfo): boolean =>
     this.#sandboxes.get(sandbox.sandbox_id)?.isKept ??
-    (readOwner(sandbox)?.id !== this.#identity.id ||
-      (sandbox.delete_after_s ?? sandbox.on_timeout) === undefined);
+    (readOwner(sandbox)?.id !== this.#identity.id || sandbox.delete_after_s === undefined);
 
   async #toRequest(wanted: WantedSandbox & { image: string; keep: boolean }, call: ToolCall) {
     const { image } = wanted;

@@ -3,8 +3,8 @@ import { DEFAULT_ARCHITECTURE } from "../../domain/core.ts";
 import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
 
 /**
- * Lists the architectures of a node's templates. Earlier releases ran the other drivers on any
- * host, and their templates count as amd64, so those drivers keep taking them.
+ * Lists the architectures of a node's templates. A template that names none counts as amd64, and
+ * the drivers other than QEMU take such a template on any host.
  */
 export function listOwnArchitectures(
   configured: readonly string[],

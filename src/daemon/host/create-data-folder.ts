@@ -22,7 +22,7 @@ export async function createDataFolder(dataDir: string, env: NodeJS.ProcessEnv):
 
 /**
  * Takes all rights to these entries from other users and the group. A closed folder also protects
- * the files that an earlier release, a restore or a copy has left in it with wider modes.
+ * the files that a restore or a copy has left in it with wider modes.
  */
 export async function makePrivate(dataDir: string, names: readonly string[], log: Log) {
   for (const path of names.map((name) => join(dataDir, name))) {

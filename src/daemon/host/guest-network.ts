@@ -26,7 +26,7 @@ import { toGuestProxies } from "../../system/outgoing/proxies.ts";
 /** Marks a data folder in which `guest_network = "auto"` means `internet`. */
 const MARKER = "guest-network-internet";
 const MARKER_TEXT = 'While this file exists, guest_network = "auto" means "internet".\n';
-/** An earlier daemon has left at least one of these, even if its catalog is lost. */
+/** A folder that was in use has at least one of these, even if its catalog is lost. */
 const USED_FOLDER = ["catalog", "daemon.json"];
 
 const INTERFACES_MS = 5_000;
@@ -47,7 +47,7 @@ export async function markNewDataFolder(dataDir: string): Promise<void> {
 }
 
 /**
- * In folders of earlier releases, and with the exec driver, which cannot enforce `internet`, `auto`
+ * In a folder without the marker, and with the exec driver, which cannot enforce `internet`, `auto`
  * cuts guests off while the API needs no token: they would reach it on the host's loopback.
  */
 export function guestNetworkMode(config: Config): GuestNetworkMode {

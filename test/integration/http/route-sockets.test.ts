@@ -178,7 +178,7 @@ test.each([
 });
 
 test.each([
-  ["is refused, as by 0.4.0", { upgrade: "", connection: "close" }],
+  ["is refused", { upgrade: "", connection: "close" }],
   ["gets no response", {}],
 ])("a plain request carries the whole stream if the handshake %s", async (_, changed) => {
   const { target } = (await serve()).client;

@@ -8,7 +8,7 @@ const REFUSED = ["push", "rewrite-timestamp"];
 
 function readExporters(request: Message) {
   const listed = request.messages(13).map((one) => ({ type: one.text(1), options: one.map(2) }));
-  // Older clients have one exporter, in fields of its own.
+  // BuildKit's request also has fields for a single exporter, which some of its clients use.
   return listed.length > 0 || request.text(3) === ""
     ? listed
     : [{ type: request.text(3), options: request.map(4) }];

@@ -20,7 +20,7 @@ const optionsSchema = z.strictObject({
 });
 const dataSchema = z.object({ options: optionsSchema, signature: z.string() });
 
-/** Its owner names the machine, which a node of 0.3.0 keeps although it drops `client_data`. */
+/** Its owner names the machine, so a volume that has lost its `client_data` is no plain volume. */
 export const isBindVolume = (volume: Volume): boolean =>
   standsForHostFolder(volume) || readBindData(volume) !== undefined;
 

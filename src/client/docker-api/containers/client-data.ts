@@ -1,7 +1,8 @@
 /** What docker-api stores with a sandbox: what `inspect` echoes, and its ports and binds. */
 import { z } from "zod";
 import { runSandboxSchema } from "../../../domain/index.ts";
-import { containerConfigSchema, portBindingsSchema } from "../options/container-config.ts";
+import { upgradeClientData } from "../../../migrations/docker-client-data.ts";
+import { containerConfigSchema } from "../options/container-config.ts";
 import { DockerError } from "../protocol/errors.ts";
 import { expandPortRuns, extractPortRuns } from "../options/port-runs.ts";
 
@@ -17,9 +18,8 @@ export const clientDataSchema = z.object({
   linkVariables: z.array(z.string()).optional(),
   /** Of the docker-api that has created it, which alone opens its machine to the container. */
   signature: z.string().optional(),
-  /** Where that docker-api has run, for messages. Containers of 0.3.0 lack it. */
+  /** Where that docker-api has run, for messages. */
   origin: z.object({ host: z.string(), socket: z.string() }).optional(),
-  /** 0.3.0 drops the optional fields, so that the signature fails for ports that it cannot serve. */
   ports: z.array(
     z.object({
       port: z.number(),
@@ -32,10 +32,8 @@ export const clientDataSchema = z.object({
   ),
   /** Indexes of the ports that also listen on ::1, because they were given no address. */
   dualStackPorts: z.array(z.number()).optional(),
-  /** Containers of 0.3.0 lack it, and get their connections from the guest's loopback. */
+  /** Unless it is set, the guest sees the ports' connections come from its loopback. */
   fromOutside: z.boolean().optional(),
-  /** In place of those of `config` if they have a range, which 0.3.0 could not read there. */
-  portBindings: portBindingsSchema.optional(),
   binds: z.array(
     z.object({
       source: z.string(),
@@ -46,7 +44,7 @@ export const clientDataSchema = z.object({
       volume: z.string().optional(),
     }),
   ),
-  /** Empty in new containers. Release 0.3.0 requires the field, and its signatures cover it. */
+  /** Empty in new containers. The signature covers it, so no migration can take it out. */
   shares: z.array(
     z.object({ name: z.string(), path: z.string(), read_only: z.boolean().optional() }),
   ),
@@ -54,7 +52,7 @@ export const clientDataSchema = z.object({
 export type ClientData = z.infer<typeof clientDataSchema>;
 
 const storedSchema = clientDataSchema.extend({
-  /** In place of their keys in `config.ExposedPorts`, where 0.3.0 would take a run for one port. */
+  /** In place of their keys in `config.ExposedPorts`, which would exceed the limit of the length. */
   exposedRuns: z.array(z.string()).optional(),
 });
 
@@ -64,25 +62,17 @@ function separateExposedRuns(data: ClientData): z.infer<typeof storedSchema> {
   return { ...data, config: { ...data.config, ExposedPorts }, exposedRuns: runs };
 }
 
-function separatePortRanges(data: ClientData): ClientData {
-  const { PortBindings: portBindings = {}, ...HostConfig } = data.config.HostConfig;
-  const hasRange = Object.values(portBindings)
-    .flat()
-    .some(({ HostPort }) => HostPort.includes("-"));
-  return hasRange ? { ...data, config: { ...data.config, HostConfig }, portBindings } : data;
-}
-
 const FIELDS = clientDataSchema.keyof().options;
 
 /** Leaves out the other fields of a container. */
 export function formatClientData(data: ClientData): string {
   const own = Object.fromEntries(FIELDS.map((field) => [field, data[field]])) as ClientData;
-  return JSON.stringify(separateExposedRuns(separatePortRanges(own)));
+  return JSON.stringify(separateExposedRuns(own));
 }
 
 /** @throws Error unless a docker-api has stored the text */
 export function parseClientData(text: string): ClientData {
-  const { exposedRuns, ...data } = storedSchema.parse(JSON.parse(text));
+  const { exposedRuns, ...data } = storedSchema.parse(upgradeClientData(JSON.parse(text)));
   if (exposedRuns === undefined) return data;
   const ExposedPorts = { ...data.config.ExposedPorts, ...expandPortRuns(exposedRuns) };
   return { ...data, config: { ...data.config, ExposedPorts } };

@@ -119,7 +119,7 @@ export function inspectContainer(container: Container, nowMs: number) {
     HostConfig: {
       NetworkMode: "default",
       Runtime: config["Runtime"],
-      PortBindings: container.portBindings ?? {},
+      PortBindings: {},
       RestartPolicy: { Name: "no", MaximumRetryCount: 0 },
       ...HostConfig,
       LogConfig: {

@@ -14,7 +14,7 @@ const toHours = (ms: number): string => `${pad(ms / 3_600_000)}:${toMinutes(ms)}
 const toPercent = (part: number, whole: number): string =>
   (whole > 0 ? (100 * part) / whole : 0).toFixed(1);
 
-/** A node of 0.4.0 reports no use. */
+/** A process that has just ended has no use. */
 const fromUse =
   (format: (use: NonNullable<ProcessRow["use"]>, context: Context) => string | number): Format =>
   ({ use }, context) =>

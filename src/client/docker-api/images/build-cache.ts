@@ -2,7 +2,7 @@
 import type { CacheSelection, CachedStep } from "../../../domain/index.ts";
 import type { Client } from "../../api/client.ts";
 import { prune } from "../../api/prune.ts";
-import { DockerError, ignoreErrors } from "../protocol/errors.ts";
+import { DockerError } from "../protocol/errors.ts";
 
 export type CacheFilter = readonly [name: string, value: string];
 
@@ -27,9 +27,8 @@ function compileFilter([name, value]: CacheFilter): (step: CachedStep) => boolea
 
 export async function listCachedSteps(client: Client, filters: readonly CacheFilter[] = []) {
   const tests = filters.map(compileFilter);
-  // The previous release lacks the route.
-  const cache = await client.call("GET /v1/build-cache").catch(ignoreErrors("not_found"));
-  return (cache?.items ?? []).filter((step) => tests.every((fits) => fits(step)));
+  const { items: steps } = await client.call("GET /v1/build-cache");
+  return steps.filter((step) => tests.every((fits) => fits(step)));
 }
 
 export async function pruneCachedSteps(

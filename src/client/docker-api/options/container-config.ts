@@ -45,7 +45,7 @@ const mountSchema = z.looseObject({
   Consistency: text.optional(),
 });
 
-export const portBindingsSchema = z.record(
+const portBindingsSchema = z.record(
   text,
   z.array(z.object({ HostIp: text.default(""), HostPort: text.default("") })),
 );

@@ -5,7 +5,7 @@ type Keys = Readonly<Record<string, unknown>>;
 
 const PROTOCOLS = ["tcp", "udp", "sctp"];
 const HIGHEST_PORT = 65_535;
-/** Shorter runs save little, and 0.3.0 shows only the ports that remain keys. */
+/** Shorter runs save little. */
 const MIN_RUN_LENGTH = 10;
 
 /** @returns runs such as `10000-20000/udp`, and the keys outside them */

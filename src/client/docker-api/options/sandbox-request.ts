@@ -130,7 +130,7 @@ export function toLimits({ NanoCpus = 0, CpuQuota = 0, CpuPeriod, Memory }: Host
   };
 }
 
-/** For a container of an earlier release, whose only limit is the size of its sandbox. */
+/** For a sandbox without `guest.container`, whose only limit is its size. */
 export function toSize(host: Host) {
   const { cpu_millis, memory_bytes } = toLimits(host);
   return {

@@ -40,7 +40,7 @@ function toSubject(path: readonly string[]): string {
 const reword = (detail: string): string =>
   replaceMentions(detail, (field) => SUBJECTS.get(field))
     .replace(/^is required .*/, "is required")
-    .replace(/^is not a known field.*/, "needs a newer release on the node");
+    .replace(/^is not a known field.*/, "needs an upgrade of the node");
 
 /** For a request that docker-api refuses itself, whose fields are docker's. */
 export const describeIssues = ({ issues }: z.ZodError): string =>

@@ -1,12 +1,6 @@
 /** Routes that create a container, and change its configuration. */
 import { randomBytes } from "node:crypto";
-import {
-  ANY_NODE,
-  type ImageInfo,
-  type RunSandboxRequest,
-  isAppError,
-  listVolumeNames,
-} from "../../../domain/index.ts";
+import { ANY_NODE, type ImageInfo, listVolumeNames } from "../../../domain/index.ts";
 import { assertCanHide, toHostFolder } from "../../sandboxes/mounts.ts";
 import { applyPolicy } from "../../sandboxes/policy.ts";
 import { isBindVolume, toBind } from "../containers/bind-volumes.ts";
@@ -97,28 +91,6 @@ async function resolveMounts(
   };
 }
 
-/** 0.4.0 has only warned about a MAC address, so such a container must also start during an upgrade. */
-async function runSandbox({ client }: Engine, { signal }: Exchange, request: RunSandboxRequest) {
-  const run = (body: RunSandboxRequest) =>
-    client.call("POST /v1/sandboxes", { body, signal, silenceMs: 0 });
-  const { mac_address, ...guest } = request.guest ?? {};
-  try {
-    return await run(request);
-  } catch (error) {
-    if (mac_address === undefined || !isAppError(error)) throw error;
-    const isUnknown = error.meta.errors?.some(({ detail }) =>
-      detail.startsWith("is not a known field"),
-    );
-    if (error.code !== "upgrade_incomplete" && isUnknown !== true) throw error;
-    const sandbox = await run({ ...request, guest });
-    const warnings = [
-      "MacAddress has no effect until all nodes are upgraded",
-      sandbox.warning ?? [],
-    ];
-    return { ...sandbox, warning: warnings.flat().join("; ") };
-  }
-}
-
 /** Starts the container's sandbox, whose command is pending. */
 async function startSandbox(
   engine: Engine,
@@ -178,7 +150,9 @@ async function startSandbox(
     owner: OWNER,
     client_data: formatClientData(data),
   });
-  const sandbox = await runSandbox(engine, call, body).catch(nameConflict(name));
+  const sandbox = await client
+    .call("POST /v1/sandboxes", { body, signal: call.signal, silenceMs: 0 })
+    .catch(nameConflict(name));
   for (const volume of listVolumeNames(sandbox))
     if (!mounts.existing.has(volume)) engine.events.publishVolume("create", volume);
   return toCreatedContainer(sandbox, data, request);

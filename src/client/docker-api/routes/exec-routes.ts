@@ -41,8 +41,6 @@ interface Exec {
   readonly id: string;
   readonly container: EventSubject & Pick<Container, "params">;
   readonly config: z.infer<typeof execSchema>;
-  /** The container is of an earlier release, whose exit codes of `exec` were those of `run`. */
-  readonly hasCodesOfRun: boolean;
   /** Present from its start on. Resolves when it has a `pid`, or has failed. */
   started?: Promise<void>;
   pid?: number;
@@ -89,7 +87,7 @@ async function runExec(
       toDockerError(error).message,
       config.Cmd[0],
     );
-    exec.exitCode = exec.hasCodesOfRun || exec.pid !== undefined ? exitCode : CANNOT_START;
+    exec.exitCode = exec.pid === undefined ? CANNOT_START : exitCode;
     for (const { call, isTerminal } of attachments)
       await call.output("stdout", Buffer.from(`OCI runtime exec failed: ${text}\r\n`), isTerminal);
   }
@@ -113,11 +111,10 @@ export function createExecRoutes(): EngineRoutes {
   return {
     async "POST /containers/*/exec"({ containers, events }, call, text) {
       const config = await call.json(execSchema);
-      const { id, name, labels, params, stored, config: own } = await containers.getRunning(text);
+      const { id, name, labels, params, config: own } = await containers.getRunning(text);
       const container = { id, name, labels, params, config: { Image: own.Image } };
       const Id = randomBytes(32).toString("hex");
-      const hasCodesOfRun = stored.guest?.container === undefined;
-      execs.set(Id, { id: Id, container, config, hasCodesOfRun });
+      execs.set(Id, { id: Id, container, config });
       events.publishContainer(`exec_create: ${describeCommand(config.Cmd)}`, container, {
         execID: Id,
       });

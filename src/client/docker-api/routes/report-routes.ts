@@ -15,7 +15,7 @@ import { API_VERSION, Exchange } from "../protocol/exchange.ts";
 import { compileFilters } from "../protocol/filters.ts";
 import { listImages } from "../images/images.ts";
 
-/** The release of docker that has `API_VERSION`. Some clients refuse older releases. */
+/** The version of docker that has `API_VERSION`. Some of docker's clients refuse a lower one. */
 const ENGINE_VERSION = "25.0.0";
 
 async function stats(

@@ -19,7 +19,7 @@ import {
   mayPass,
   openConnection,
 } from "./connection.ts";
-import { lacksAttachments, openPlainConnection } from "./plain-connection.ts";
+import { openPlainConnection } from "./plain-connection.ts";
 
 const RETRY = { firstMs: 50, maxMs: 1_000 };
 /** For a proxy that reaches no daemon. A user should soon learn that the daemon is down. */
@@ -133,8 +133,9 @@ export class Connector {
     const { client } = this.#deps;
     const wanted = { sandboxId: this.sandboxId, request, signal: this.#signal };
     const connection = await openConnection(client, wanted).catch((error: unknown) => {
-      if (!lacksAttachments(error)) throw error;
-      return openPlainConnection(this.#deps, wanted, this.#onInputTaken);
+      // The transport reports that for a proxy that buffers requests and passes no WebSockets.
+      if (!isAppError(error, "config_invalid")) throw error;
+      return openPlainConnection(client, wanted, this.#onInputTaken);
     });
     try {
       const { started, ...first } = await readEvent(connection);

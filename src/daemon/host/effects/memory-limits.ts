@@ -35,7 +35,7 @@ function toUnifiedLimit(folder: string): MemoryLimit {
 }
 
 /** Cgroup v1 does not tell which of the kernel's own memory can go, so none of it counts. */
-function toLegacyLimit(folder: string): MemoryLimit {
+function toV1Limit(folder: string): MemoryLimit {
   const bytes = readNumber(join(folder, "memory.limit_in_bytes"));
   return {
     bytes,
@@ -74,9 +74,9 @@ export const toFreeBytesWithSwap = (limit: MemoryLimit, stat: string): number =>
 /** Lists the limits of these cgroups that are below the host's memory. */
 export const listGroupLimits = (
   unified = listGroupFolders(),
-  legacy = listGroupFolders("memory"),
+  v1Folders = listGroupFolders("memory"),
 ): MemoryLimit[] =>
-  [...unified.map(toUnifiedLimit), ...legacy.map(toLegacyLimit)].filter(
+  [...unified.map(toUnifiedLimit), ...v1Folders.map(toV1Limit)].filter(
     ({ bytes }) => bytes < totalmem(),
   );
 

@@ -73,8 +73,8 @@ function check(): void {
   main.onShortage.notify();
 }
 
-// The previous daemon may have died during a shortage. Without a sign of that, the operator has
-// stopped the process. Release 0.4.0 froze VMs only below a cgroup's limit, and left no file.
+// The last daemon may have died during a shortage. Without a sign of that, the operator has
+// stopped the process. At a cgroup's limit, the daemon may die before it has written the file.
 brake.check();
 if (isMarked || brake.isShort || listGroupLimits().length > 0)
   for (const { pid, isStopped } of processes.list())

@@ -103,7 +103,7 @@ const list: CubeRoute = {
     const given = FILTERS.map((name) => [name, queryParam(c, name)] as const);
     const filter = Object.fromEntries(given.filter(([, value]) => value !== undefined));
     const status = filter["status"]?.toUpperCase();
-    // No snapshot has a status that only other releases know.
+    // No snapshot has a status that only CubeSandbox knows.
     const isKnown = status === undefined || TEMPLATE_STATUSES.some((one) => one === status);
     const page = isKnown ? services.snapshots.list({ ...filter, ...readLimit(c) }) : { items: [] };
     return envelopeResponse(c, {

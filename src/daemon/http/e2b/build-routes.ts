@@ -47,7 +47,7 @@ const MAX_ENTRIES = 100;
 
 const reserveSchema = z.object({
   name: z.string().max(256).optional(),
-  /** The name in older versions of the route. */
+  /** Stands for `name`, as some of E2B's SDKs send it. */
   alias: z.string().max(256).optional(),
   tags: z.array(z.string().max(128)).max(32).optional(),
   cpuCount: z.number().int().min(1).max(1_024).optional(),

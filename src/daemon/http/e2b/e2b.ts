@@ -68,7 +68,7 @@ const describeClient = (c: AppContext): string =>
 /** Reports whether the response is for one of E2B's clients, which may have a wrong path. */
 export const isForE2b = (c: AppContext): boolean => isE2bPath(c.req.path) || isE2bClient(c);
 
-/** Responds with 404 for a route that is not served, which a newer client may need. */
+/** Responds with 404 for a route that is not served, which an SDK may still call. */
 export function unknownRouteResponse(c: AppContext, log: Log): Response {
   const { method, path } = c.req;
   log.warn("a client of E2B asked for a route that is not served", {

@@ -15,7 +15,7 @@ import { notOffered } from "./body.ts";
 
 /** Tag of what was named without one. */
 export const DEFAULT_TAG = "default";
-/** Has the name under which E2B's builder made a template. Templates of 0.1.0 lack this label. */
+/** Has the name under which E2B's builder made a template. */
 export const NAME_LABEL = "e2b.name";
 
 export interface Name {
@@ -54,7 +54,7 @@ export function toValidTagName(name: Name, field: string): string {
   );
 }
 
-/** The form in which 0.1.0 stored a name, and which is also valid as a display name. */
+/** The form that is valid as a display name, under which E2B's clients find a template too. */
 export const toDashedName = ({ name, tag }: Name): string =>
   (tag === DEFAULT_TAG ? name : `${name}-${tag}`).toLowerCase().replaceAll(/[^a-z0-9-]+/g, "-");
 
@@ -102,7 +102,7 @@ export function withoutExactBuilds(services: Names, tag: TagRecord): TagRecord |
 export function findByDashedName(services: Names, name: Name): TemplateInfo | undefined {
   const dashed = toDashedName(name);
   const tag = findStoredTag(services, dashed);
-  // Templates from early catalogs have names without a tag.
+  // A template can have a display name without a tag.
   const id = tag === undefined ? dashed : withoutExactBuilds(services, tag)?.template_id;
   return findExisting(services, id ?? "");
 }

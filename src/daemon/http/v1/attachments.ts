@@ -109,8 +109,6 @@ function watchClient(
 export const attachmentRoute = route(
   {
     method: "post",
-    // Released daemons take this path for the input of a process, and so forward or refuse the
-    // request at once. At an unknown path, they would wait for the end of the body.
     path: "/v1/sandboxes/{id}/processes/attachment/input",
     role: "use",
     target: "sandbox",

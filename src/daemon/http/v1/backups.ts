@@ -22,7 +22,6 @@ function requireBackups({ backups }: RouteDeps): Backups {
   throw new AppError("driver_unsupported", "this node has no backups");
 }
 
-/** A header, because 0.4.0 refuses an unknown parameter. */
 const FORMAT_HEADER = "X-Backup-Format";
 
 function parseMaxVersion(header = String(BACKUP_VERSIONS.withSandboxes)): number {

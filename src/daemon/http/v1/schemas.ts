@@ -95,7 +95,7 @@ export const BuildTemplate = named("BuildTemplateRequest", buildTemplateSchema);
 export const CommitTemplate = named("CommitTemplateRequest", commitTemplateSchema);
 export const CreateTemplate = named("CreateTemplateRequest", createTemplateSchema);
 export const RedoTemplate = named("RedoTemplateRequest", redoSchema);
-/** Stored requests of older releases may break the rules, so only the API's schema has them. */
+/** Only new requests must obey these rules, because a stored request must always be readable. */
 export const SandboxRequestBody = named(
   "SandboxRequest",
   sandboxRequestSchema.superRefine((request, context) => {

@@ -24,15 +24,6 @@ test("a kill is repeated while the daemon is away, and needless in a deleted san
   expect(await killWith("sandbox_not_found")).toBe("DELETE");
 });
 
-test("a daemon of 0.4.0 gets a signal, whose refusal in a paused sandbox is reported", async () => {
-  expect(await killWith("method_not_allowed", "not_found")).toBe("DELETE PUT");
-  const refusals = ["method_not_allowed", "wrong_status"] as const;
-  expect(await killWith(...refusals, { status: "STOPPED" })).toBe("DELETE PUT GET");
-  await expect(killWith(...refusals, { status: "PAUSED" })).rejects.toMatchObject({
-    code: "wrong_status",
-  });
-});
-
 test("the agent waits as long as a client reconnects", () => {
   const header = readFileSync(new URL("../../../../native/guest/agent/agent.h", import.meta.url));
   expect(String(header)).toContain(`RECONNECT_MS = ${ATTACHMENT.reconnectMs} `);

@@ -133,7 +133,7 @@ describe("the stored data of a container", () => {
   const single = ["80", "0/udp", "081/tcp", "90-99/tcp", "65536/udp", ...toKeys(100, 9, "tcp")];
   const data = toData([...single, ...toKeys(1, 65_535, "udp"), ...toKeys(200, 10, "tcp")]);
 
-  it("has long runs of exposed ports in a field that 0.3.0 ignores", () => {
+  it("has long runs of exposed ports in a field of their own", () => {
     const text = formatClientData(data);
     expect(JSON.parse(text)).toEqual({
       ...toData(single),
@@ -145,6 +145,13 @@ describe("the stored data of a container", () => {
   it("is read as 0.3.0 has stored it", () => {
     const old = toData([...single, ...toKeys(200, 100, "tcp")]);
     expect(parseClientData(JSON.stringify(old))).toEqual(old);
+  });
+
+  it("gets back the bindings that 0.5.0 has stored beside the configuration", () => {
+    const portBindings = { "80/tcp": [{ HostIp: "", HostPort: "8000-8010" }] };
+    const read = parseClientData(JSON.stringify({ ...toData([]), portBindings }));
+    expect(read.config.HostConfig.PortBindings).toEqual(portBindings);
+    expect(JSON.parse(formatClientData(read))).toEqual(read);
   });
 
   it("is invalid with more ports than exist", () => {

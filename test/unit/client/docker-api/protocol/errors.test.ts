@@ -40,7 +40,7 @@ test.each([
   ],
   [400, "invalid volumes: must have at most 2 items", refuse({ volumes: [1, 2, 3] })],
   [400, "invalid name: has the wrong form", refuse({ name: "?" })],
-  [400, "invalid later: needs a newer release on the node", refuse({ later: true })],
+  [400, "invalid later: needs an upgrade of the node", refuse({ later: true })],
   [
     400,
     "the name x is long",
