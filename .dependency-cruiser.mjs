@@ -18,6 +18,7 @@ const LAYERS = {
     "build",
     "sandbox",
     "loss",
+    "job",
     "maintenance",
     "webhook",
     "catalog",

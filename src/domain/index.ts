@@ -155,6 +155,8 @@ export type { WorkQueueStatus } from "./maintenance/work-findings.ts";
 export * from "./maintenance/findings.ts";
 export * from "./maintenance/gc.ts";
 export * from "./loss/find-losses.ts";
+export * from "./job/job-steps.ts";
+export * from "./job/replica-results.ts";
 export * from "./loss/loss.ts";
 export * from "./loss/refusals.ts";
 export type { VolumeLoss } from "./loss/volume-losses.ts";

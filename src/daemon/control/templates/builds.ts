@@ -6,8 +6,8 @@
 import {
   AppError,
   FairSlots,
+  cancelledError,
   isActiveJob,
-  isAppError,
   isTemplateJob,
   parseReservedBuild,
   timeLimitMs,
@@ -20,13 +20,12 @@ import { JobTimes } from "../jobs/job-record.ts";
 import { RESYNC_MS, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { WorkQueues } from "../../../system/work/work-queues.ts";
 import { activeJobIds } from "../records/records.ts";
-import { endWith, isLeftToOthers } from "./job-capacity.ts";
-import { JobRun, cancelled, type BuildDeps } from "./job-run.ts";
+import { isLeftToOthers } from "./job-capacity.ts";
+import { endFailedRun } from "./job-failure.ts";
+import { JobRun, type BuildDeps } from "./job-run.ts";
+import { runJobSteps } from "./job-steps.ts";
 import { JobTurn } from "./job-turn.ts";
 import { type ResolvedSourceDeps, toResolvedSource } from "./resolved-source.ts";
-
-/** Reasons to stop a run and leave the job to the next leader, which may be this node. */
-const PARKED = new Set(["daemon_draining", "leadership_lost", "fenced", "no_quorum"]);
 
 /** Reports whether the steps of a build are still to come. */
 const awaitsSteps = (job: JobRecord): boolean =>
@@ -109,7 +108,7 @@ export class BuildsWorker {
   #follow(id: string): void {
     const job = this.#deps.records.get("job", id);
     if (job !== undefined && isActiveJob(job)) {
-      if (job.cancel_requested === true) this.queue.abort(id, cancelled(job));
+      if (job.cancel_requested === true) this.queue.abort(id, cancelledError(job));
       return this.queue.add(id);
     }
     this.#open.delete(id);
@@ -130,7 +129,7 @@ export class BuildsWorker {
   }
 
   async #run(jobId: string, aborted: AbortSignal, leadership: Leadership): Promise<void> {
-    const { clock, records, log, leaderships, nodes } = this.#deps;
+    const { clock, records, nodes } = this.#deps;
     const job = records.get("job", jobId);
     if (job === undefined) return;
     const signal = AbortSignal.any([aborted, leadership.signal]);
@@ -157,30 +156,14 @@ export class BuildsWorker {
       credentials: await this.#findCredentials(job),
     });
     try {
-      await run.drive();
-    } catch (thrown) {
-      // When a step was aborted, the reason for the abort matters, not the error that it caused.
-      const error: unknown = signal.aborted ? signal.reason : thrown;
-      if (isAppError(error) && PARKED.has(error.code)) throw error;
-      if (isAppError(error, "project_suspended")) return await run.suspend();
-      if (await run.leave(error)) return await leaderships.release(job.template_id);
-      log.warn("job failed", { job_id: jobId, template_id: job.template_id, err: error });
-      // Removes scratch files before the job ends, because a finished job leaves nothing behind.
-      await this.#dropScratch(jobId);
-      const latest = records.get("job", jobId) ?? job;
-      await run.fail(endWith(latest, error, nodes), this.#stop.signal);
+      await runJobSteps(run);
+    } catch (error) {
+      await endFailedRun(run, job, error, this.#stop.signal);
     } finally {
-      await this.#dropScratch(jobId);
+      await run.dropScratch();
       const ended = records.get("job", jobId);
       if (ended !== undefined && !isActiveJob(ended)) this.#deps.onJobEnd(ended);
     }
-  }
-
-  /** Never fails, because the job has to end. What stays is removed later as an orphan. */
-  async #dropScratch(jobId: string): Promise<void> {
-    await this.#deps.dropScratch(jobId).catch((error: unknown) => {
-      this.#deps.log.warn("a job's scratch files are not removed", { job_id: jobId, err: error });
-    });
   }
 
   /**

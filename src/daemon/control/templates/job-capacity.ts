@@ -5,6 +5,7 @@
  */
 import {
   AppError,
+  BUILDING_PHASES,
   type JobRecord,
   type NodeFact,
   getPreferredArchitecture,
@@ -20,7 +21,6 @@ import {
 import { type Nodes } from "../records/nodes.ts";
 
 const CAPACITY_ERRORS = new Set(["disk_space_low", "storage_not_writable", "no_capacity"]);
-const BUILDING = new Set(["PULLING", "UNPACKING", "BUILDING_EXT4"]);
 
 /** Lists the nodes that may run steps. A node emulates only if no other runs the architecture. */
 export function listBuilders(architecture: string, nodes: Nodes): string[] {
@@ -65,11 +65,13 @@ export const isLeftToOthers = (job: JobRecord, nodes: Nodes): boolean =>
 
 /** Reports whether a run ended because there was too little disk space or memory. */
 const lacksCapacity = (job: JobRecord, error: unknown): error is AppError =>
-  isAppError(error) && CAPACITY_ERRORS.has(error.code) && BUILDING.has(job.phase);
+  isAppError(error) && CAPACITY_ERRORS.has(error.code) && BUILDING_PHASES.includes(job.phase);
 
 /** Reports whether the steps of a build need another driver than this node's. */
 const lacksGuests = (job: JobRecord, error: unknown): error is AppError =>
-  job.build !== undefined && isAppError(error, "driver_unsupported") && BUILDING.has(job.phase);
+  job.build !== undefined &&
+  isAppError(error, "driver_unsupported") &&
+  BUILDING_PHASES.includes(job.phase);
 
 /**
  * Returns the job as it is left to the other nodes, or undefined if it has to end with that error.

@@ -1,210 +1,147 @@
-/** The part of a template's job that makes its root filesystem from steps. */
-import { createHash } from "node:crypto";
+/**
+ * Executes the steps of `nextJobStep`. The first run of a job and the run of a new leader are the
+ * same, because both take their steps from the records.
+ */
 import {
-  AppError,
-  type ArtifactRecord,
-  type CreateFromImageRequest,
-  EMULATION_HINT,
-  type ImageSource,
-  type JobPhase,
+  type BuiltArtifact,
   type JobRecord,
-  type RegistryCredentials,
-  type ResolvedImage,
-  type RootfsBuildProgress,
-  SCRATCH,
-  type StoredBuild,
-  type Waiter,
-  architectureField,
-  imageInfo,
-  isLoginFor,
-  parseStoredBuild,
-  isRegistryImage,
-  unsupportedError,
-  packUdpPorts,
+  type JobWork,
+  type ObservedArtifact,
+  type ObservedJob,
+  isActiveJob,
+  nextJobStep,
 } from "../../../domain/index.ts";
-import type { Builder } from "../artifacts/builder.ts";
-import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
-import type { JobLog } from "../jobs/job-log.ts";
-import { findReach } from "../records/project-reach.ts";
-import type { StepBuildHooks, StepBuilds } from "../builds/step-builds.ts";
-import { listBuilders } from "./job-capacity.ts";
+import { listReplicas } from "../records/records.ts";
+import { runBuild } from "./job-build.ts";
+import { convertImage } from "./job-image.ts";
+import { awaitReplicas, registerReplicas } from "./job-replicas.ts";
+import { addWorker, type JobRun } from "./job-run.ts";
 import {
-  listBuildSources,
-  listJobCandidates,
-  readVariant,
-  toPlatform,
-  tryArchitectures,
-} from "./platforms.ts";
-import type { ProgressReporter } from "./progress.ts";
+  defineImported,
+  defineTemplate,
+  planRedo,
+  requestRedo,
+  withinQuota,
+} from "./job-template.ts";
+import { claimTemplate, dropLateRedo } from "./redo.ts";
 
-interface StepsDeps extends NodeDeps<"records" | "nodes"> {
-  readonly source: ImageSource;
-  readonly artifacts: Artifacts;
-  readonly jobLog: JobLog;
-
-  readonly scratchDir: (jobId: string) => Promise<string>;
-  readonly planInjection: (request: CreateFromImageRequest) => Promise<InjectionPlan>;
-  readonly steps?: StepBuilds;
+/** Runs the job to its end in one of the node's slots. @throws a step's error, or the signal's reason */
+export async function runJobSteps(run: JobRun): Promise<void> {
+  try {
+    await run.turn.begin();
+    run.signal.throwIfAborted();
+    await catchUp(run);
+    let observed = observe(run, undefined);
+    while (observed !== undefined) {
+      const step = nextJobStep(observed);
+      if (step.name === "end") return;
+      if (step.name === "fail") throw step.error;
+      run.signal.throwIfAborted();
+      run.deps.log.debug("job step", { job_id: run.jobId, step: step.name });
+      const built = await execute(run, step, observed);
+      observed = observe(run, step.name, built);
+    }
+  } finally {
+    run.turn.end();
+    run.progress.end();
+  }
 }
 
-interface StepsInput {
-  readonly signal: AbortSignal;
-  readonly credentials: RegistryCredentials | undefined;
-  readonly builder: Builder;
-  readonly progress: ProgressReporter;
-  /** Runs the conversion of an image, and repeats it after a wait for disk space. */
-  readonly convert: <T>(work: (waiter: Waiter) => Promise<T>) => Promise<T>;
-  readonly enter: (phase: JobPhase, change?: Partial<JobRecord>) => Promise<JobRecord>;
+/** The catalog may lack writes of the previous leader. Reads from a quorum bring them in. */
+async function catchUp({ records, jobId }: JobRun): Promise<void> {
+  const job = await records.read("job", jobId);
+  if (job !== undefined && isActiveJob(job)) await records.read("template", job.template_id);
 }
 
-/** With these fields, a stage's image has the artifact that a pull of it has. */
-const AS_PULLED: Partial<CreateFromImageRequest> = {
-  on_demand: true,
-  container_overrides: { command: [], args: [] },
-};
-
-/** An image without files, of any platform. */
-function emptyImage(architecture: string): ResolvedImage {
-  const config = {
-    ...toPlatform(architecture),
-    working_dir: "",
-    user: "",
-    entrypoint: [],
-    cmd: [],
-    env: [],
-    exposed_ports: [],
-    labels: {},
+/** Returns undefined if the job is gone. */
+function observe(
+  { deps, records, jobId }: JobRun,
+  previous: ObservedJob["previous"],
+  built?: BuiltArtifact,
+): ObservedJob | undefined {
+  const job = records.get("job", jobId);
+  if (job === undefined) return undefined;
+  const template = records.get("template", job.template_id);
+  const observeArtifact = (id = ""): ObservedArtifact | undefined => {
+    const record = records.get("artifact", id);
+    return record && { record, isAvailable: deps.artifacts.isAvailable(record) };
   };
   return {
-    digest: `sha256:${createHash("sha256")
-      .update(SCRATCH + (architectureField(config).architecture ?? ""))
-      .digest("hex")}`,
-    reference: SCRATCH,
-    config,
-    layers: [],
-    async *openLayer() {
-      // There is none.
-    },
-    close: () => Promise.resolve(),
-  };
-}
-
-const isForImage = ({ stages }: StoredBuild, reference: string): boolean =>
-  isLoginFor(stages.find(({ image }) => image !== undefined)?.image ?? "", reference);
-
-export async function resolveStageImage(
-  deps: Pick<StepsDeps, "source" | "records" | "scratchDir">,
-  {
     job,
-    build,
-    reference,
-    architecture,
-  }: { job: JobRecord; build: StoredBuild; reference: string; architecture: string },
-  { credentials, signal }: Pick<StepsInput, "credentials" | "signal">,
-): Promise<ResolvedImage> {
-  if (reference === SCRATCH) return emptyImage(architecture);
-  const needsLogin = job.request?.registry_username !== undefined && isForImage(build, reference);
-  if (needsLogin && credentials === undefined) {
-    throw new AppError(
-      "job_interrupted",
-      "the node that received the registry's password is gone or was restarted, and passwords " +
-        "are never stored: build the template again",
-    );
-  }
-  // Every run of the job, and of its redo, uses the images that the first run has resolved.
-  const digest = build.image_digests?.[reference];
-  const isFixed = digest !== undefined && isRegistryImage(reference);
-  return deps.source.resolve(isFixed ? imageInfo(reference, digest) : reference, {
-    platform: toPlatform(architecture),
-    scratchDir: await deps.scratchDir(job.job_id),
-    signal,
-    reach: findReach(deps.records, job),
-    ...(needsLogin && credentials !== undefined ? { credentials } : {}),
-  });
-}
-
-/** @throws AppError image_platform_missing; driver_unsupported if another node has to build */
-async function chooseArchitecture(
-  deps: StepsDeps,
-  job: JobRecord,
-  input: StepsInput,
-): Promise<string> {
-  const build = parseStoredBuild(job) ?? { stages: [] };
-  const { images, templates } = listBuildSources(build);
-  const candidates = listJobCandidates(deps, job);
-  const chosen = await tryArchitectures(candidates, async (architecture) => {
-    if (candidates.length === 1) return architecture;
-    for (const id of templates) readVariant(deps.records, id, architecture);
-    for (const reference of images)
-      await (await resolveStageImage(deps, { job, build, reference, architecture }, input)).close();
-    return architecture;
-  });
-  const isHere = listBuilders(chosen, deps.nodes).includes(deps.nodes.self);
-  if (candidates.length > 1 || !isHere) await input.enter("PULLING", { architecture: chosen });
-  if (isHere) return chosen;
-  throw new AppError("driver_unsupported", `the steps need a node for ${chosen}`, {
-    meta: { hint: EMULATION_HINT },
-  });
-}
-
-/** @throws AppError as `StepBuilds.make`, and errors of images */
-export async function makeFromSteps(
-  deps: StepsDeps,
-  job: JobRecord | undefined,
-  input: StepsInput,
-): Promise<{ readonly artifact: ArtifactRecord; readonly fresh: boolean }> {
-  const { artifacts, jobLog, steps } = deps;
-  if (job === undefined) throw new AppError("job_not_active", "the job is gone");
-  if (steps === undefined) throw unsupportedError("of this node", "buildSteps");
-  const { signal, builder, progress, enter } = input;
-  const { job_id: jobId } = job;
-  const architecture = await chooseArchitecture(deps, job, input);
-  const say = (message: string, level: "info" | "warn" = "info") =>
-    jobLog.append(jobId, level, message);
-  const convertImage = async (reference: string, waiter: Waiter): Promise<ArtifactRecord> => {
-    const known = deps.records.get("job", jobId) ?? job;
-    const build = parseStoredBuild(known) ?? { stages: [] };
-    const found = await resolveStageImage(deps, { job, build, reference, architecture }, input);
-    try {
-      say(`image ${found.reference} is ${found.digest}`);
-      // A signature may be on the index only.
-      const image_digests = {
-        ...build.image_digests,
-        [reference]: found.indexDigest ?? found.digest,
-      };
-      const size = job.request?.writable_layer_size ?? "";
-      const request = {
-        source_image_ref: found.reference,
-        writable_layer_size: size,
-        ...(job.request?.on_demand === true && AS_PULLED),
-      };
-      const injection = await deps.planInjection(request);
-      const spec = artifacts.resolveSpec(found, request, injection, job);
-      const named = {
-        artifact_ids: [...new Set([...(known.artifact_ids ?? []), spec.artifactId])],
-      };
-      await enter("PULLING", { ...named, build: packUdpPorts({ ...build, image_digests }) });
-      progress.layers(found);
-      const hooks = {
-        signal,
-        builder,
-        waiter,
-        onLog: say,
-        onProgress: (state: RootfsBuildProgress) => progress.build(state),
-      };
-      return (await artifacts.ensure(spec, found, request, injection, hooks)).artifact;
-    } finally {
-      await found.close();
-    }
+    template,
+    jobArtifact: observeArtifact(job.artifact_id),
+    templateArtifact: observeArtifact(template?.artifact_id),
+    replicas: listReplicas(deps.catalog, job.template_id),
+    isHealthy: (nodeId) => deps.nodes.get(nodeId)?.healthy === true,
+    previous,
+    built,
   };
-  const image = (reference: string) => input.convert((waiter) => convertImage(reference, waiter));
-  const isAvailable = (artifact: ArtifactRecord | undefined) => artifacts.isAvailable(artifact);
-  const flush = () => jobLog.flush(jobId);
-  const announce: StepBuildHooks["announce"] = (message, step) =>
-    jobLog.append(jobId, "info", message, step);
-  return steps.make(
-    { ...job, architecture },
-    { signal, say, announce, flush, enter, image, isAvailable },
-  );
+}
+
+/** @returns the artifact, if the step builds it */
+async function execute(
+  run: JobRun,
+  step: JobWork,
+  { job, template, templateArtifact }: ObservedJob,
+): Promise<BuiltArtifact | undefined> {
+  const { deps, records, jobId } = run;
+  switch (step.name) {
+    case "drop_late_redo":
+      await dropLateRedo(records, job, template);
+      break;
+    case "report_restart":
+      deps.jobLog.startAt(jobId, Date.parse(job.updated_at));
+      run.log("warn", `continued in phase ${job.phase}`);
+      break;
+    case "begin": {
+      const { nodeId } = deps.facts;
+      const workers = addWorker(job, nodeId);
+      await run.enter(step.phase, { runs: job.runs + 1, worked_by: nodeId, workers });
+      break;
+    }
+    case "claim_template":
+      // The request has done this already, to report a conflict at once.
+      await claimTemplate(records, job.template_id, jobId);
+      break;
+    case "plan_redo":
+      await planRedo(run, job);
+      break;
+    case "convert_image":
+      await returnToPull(run, job);
+      return convertImage(run);
+    case "run_build":
+      await returnToPull(run, job);
+      return runBuild(run, job);
+    case "define_template":
+      await withinQuota(run, job, step.built.artifact, () => defineTemplate(run, job, step.built));
+      break;
+    case "define_imported":
+      await withinQuota(run, job, step.artifact, () => defineImported(run, job, step.artifact));
+      break;
+    case "request_redo": {
+      const artifact = step.rebuilt?.artifact ?? templateArtifact?.record;
+      await withinQuota(run, job, artifact, () => requestRedo(run, job, step.rebuilt));
+      break;
+    }
+    case "await_replicas":
+      await awaitReplicas(run, job, () => observe(run, step.name));
+      break;
+    case "enter_phase":
+      await run.enter(step.phase);
+      break;
+    case "report_loss":
+      run.log("warn", "the only copy of the artifact was lost with its node: building it again");
+      break;
+    case "make_variants":
+      await deps.variants.completeForJob(job, run);
+      break;
+    case "register":
+      await registerReplicas(run, job);
+      break;
+  }
+  return undefined;
+}
+
+async function returnToPull(run: JobRun, job: JobRecord): Promise<void> {
+  if (job.phase !== "PULLING") await run.enter("PULLING");
 }

@@ -5,6 +5,7 @@
  */
 import {
   CLUSTER,
+  afterFailure,
   claimDeletion,
   isActiveJob,
   type Catalog,
@@ -13,7 +14,6 @@ import {
 } from "../../../domain/index.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
 import { listReplicas, type Records } from "../records/records.ts";
-import { afterFailure } from "./job-failure.ts";
 
 /**
  * Fails the template if its job has ended. If a user has deleted the failed build meanwhile, the

@@ -3,9 +3,7 @@
  */
 import {
   AppError,
-  type ImageSource,
   type JobRecord,
-  type RegistryCredentials,
   type StoredBuild,
   type TemplateRecord,
   getArchitecture,
@@ -16,20 +14,9 @@ import {
   packUdpPorts,
 } from "../../../domain/index.ts";
 import { FROM_STEPS } from "../artifacts/publish-file.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
-import { resolveStageImage } from "./job-steps.ts";
 import { listBuildSources, readVariant } from "./platforms.ts";
-
-export interface VariantSourceDeps extends NodeDeps<"records"> {
-  readonly source: ImageSource;
-  readonly scratchDir: (jobId: string) => Promise<string>;
-}
-
-export interface SourceAccess {
-  readonly credentials: RegistryCredentials | undefined;
-  readonly signal: AbortSignal;
-}
+import { resolveStageImage, type SourceAccess, type StageImageDeps } from "./stage-images.ts";
 
 type VariantJob = JobRecord & { readonly platform: string };
 
@@ -37,7 +24,7 @@ const refuse = (why: string) => new AppError("image_platform_missing", why);
 
 /** Reads an image for the template's architecture and for the variant's. */
 async function readBoth(
-  deps: VariantSourceDeps,
+  deps: StageImageDeps,
   template: TemplateRecord,
   job: VariantJob,
   wanted: { build: StoredBuild; reference: string },
@@ -54,7 +41,7 @@ async function readBoth(
 }
 
 async function checkSteps(
-  deps: VariantSourceDeps,
+  deps: StageImageDeps,
   template: TemplateRecord,
   job: VariantJob,
   access: SourceAccess,
@@ -102,7 +89,7 @@ async function checkSteps(
  * @throws AppError image_platform_missing, and errors of images
  */
 export async function addVariantSource(
-  deps: VariantSourceDeps,
+  deps: StageImageDeps,
   template: TemplateRecord,
   empty: VariantJob,
   access: SourceAccess,

@@ -33,10 +33,11 @@ import { pendingJob } from "../jobs/job-record.ts";
 import { listReplicas, templateIds } from "../records/records.ts";
 import { RESYNC_MS, RETRY, WorkQueue } from "../../../system/work/work-queue.ts";
 import { listCandidates } from "./platforms.ts";
-import { type SourceAccess, type VariantSourceDeps, addVariantSource } from "./variant-source.ts";
+import type { SourceAccess, StageImageDeps } from "./stage-images.ts";
+import { addVariantSource } from "./variant-source.ts";
 
 export interface VariantDeps
-  extends VariantSourceDeps, NodeDeps<"clock" | "random" | "catalog" | "nodes" | "queues"> {
+  extends StageImageDeps, NodeDeps<"clock" | "random" | "catalog" | "nodes" | "queues"> {
   readonly jobLog: Pick<JobLog, "append">;
   readonly jobDeadlineMs: number;
   readonly dropScratch: (jobId: string) => Promise<void>;

@@ -1,48 +1,25 @@
 /** Tests a job's steps when its records are changed or deleted meanwhile. */
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import {
   awaitReplicas,
-  defineTemplate,
   registerReplicas,
-  type JobSteps,
 } from "../../../../../src/daemon/control/templates/job-replicas.ts";
-import {
-  AppError,
-  type ArtifactRecord,
-  type JobRecord,
-  type TemplateRecord,
-} from "../../../../../src/domain/index.ts";
+import type { JobRun } from "../../../../../src/daemon/control/templates/job-run.ts";
+import { defineTemplate } from "../../../../../src/daemon/control/templates/job-template.ts";
+import type { ArtifactRecord, JobRecord, TemplateRecord } from "../../../../../src/domain/index.ts";
 import { artifactRecord } from "../../../../support/catalog-services.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
 it("stops waiting when the job's record is gone but the template is still there", async () => {
-  const template: TemplateRecord = {
-    ...templateValue("tpl-1"),
-    generation: 1,
-    desired_nodes: ["a"],
-  };
-  const entered: string[] = [];
-  const steps = {
-    // The replica has the artifact and makes its snapshot.
-    catalog: {
-      list: () => [{ id: "tpl-1", value: { node_id: "a", generation: 1, phase: "SNAPSHOTTING" } }],
-      subscribe: () => () => undefined,
-    },
-    nodes: { get: () => ({ healthy: true }), onChange: () => () => undefined },
-    artifacts: { isAvailable: () => true },
-    records: { get: (kind: string) => (kind === "template" ? template : undefined) },
-    enter: (_id: string, phase: string) => {
-      entered.push(phase);
-      if (entered.length > 3) throw new Error("it goes round and round");
-      return Promise.reject(new AppError("job_not_active", "the job has ended"));
-    },
-  } as unknown as JobSteps;
-  const job = { job_id: "j1", template_id: "tpl-1" } as JobRecord;
-  const progress = { replicas: () => undefined } as never;
-  await expect(
-    awaitReplicas(steps, job, new AbortController().signal, progress),
-  ).rejects.toMatchObject({ code: "job_not_active" });
-  expect(entered).toHaveLength(1);
+  const unsubscribe = vi.fn();
+  const run = {
+    deps: { catalog: { subscribe: () => unsubscribe }, nodes: { onChange: () => unsubscribe } },
+    records: { get: () => templateValue("tpl-1") },
+    signal: new AbortController().signal,
+    turn: { withWaiter: (work: () => Promise<void>) => work() },
+  } as unknown as JobRun;
+  await awaitReplicas(run, { job_id: "j1", template_id: "tpl-1" } as JobRecord, () => undefined);
+  expect(unsubscribe).toHaveBeenCalledTimes(2);
 });
 
 /** Repeats the step that creates the record, and returns what it writes. */
@@ -59,16 +36,17 @@ async function defineAgain(
   };
   const job = { job_id: "j1", template_id: "tpl-1", request, phases } as unknown as JobRecord;
   let written: unknown;
-  const steps = {
-    nodes: { all: () => [{ node_id: "a", healthy: true, drained: false }] },
+  const run = {
+    jobId: "j1",
+    deps: { nodes: { all: () => [{ node_id: "a", healthy: true, drained: false }] } },
     now: () => "",
-    enter: async () => job,
+    enter: async () => undefined,
     records: {
-      get: (kind: string) => (kind === "job" ? job : current),
+      get: () => current,
       update: async (_kind: string, _id: string, change: (now: typeof current) => unknown) =>
         (written = change(current)),
     },
-  } as unknown as JobSteps;
+  } as unknown as JobRun;
   const image_config = {
     entrypoint: [],
     cmd: ["serve"],
@@ -79,7 +57,7 @@ async function defineAgain(
     working_dir: "",
   };
   const artifact = { ...artifactRecord("rfs-1"), image_config } as unknown as ArtifactRecord;
-  await defineTemplate(steps, "j1", artifact, true);
+  await defineTemplate(run, job, { artifact, fresh: true });
   return written;
 }
 
@@ -108,12 +86,12 @@ it("finishes a job whose last change is applied again to its own result", async 
   const job = { job_id: "j1", template_id: "tpl-1", status: "RUNNING", phases: [] };
   const replica = { node_id: "a", generation: 1, status: "READY", phase: "READY" };
   const held: Record<string, unknown> = { job, template: pending };
-  const steps = {
-    catalog: { list: () => [{ value: replica }] },
-    jobLog: { append: () => undefined },
+  const run = {
+    jobId: "j1",
+    deps: { catalog: { list: () => [{ value: replica }] }, records: { get: () => undefined } },
+    log: () => undefined,
     now: () => "",
-    enter: async () => job,
-    claimName: async () => "",
+    enter: async () => undefined,
     records: {
       get: (kind: string) => held[kind],
       async update(kind: string, _id: string, change: (current: unknown) => unknown) {
@@ -121,7 +99,7 @@ it("finishes a job whose last change is applied again to its own result", async 
         held[kind] = change(first) ?? first;
       },
     },
-  } as unknown as JobSteps;
-  await registerReplicas(steps, "j1");
+  } as unknown as JobRun;
+  await registerReplicas(run, job as unknown as JobRecord);
   expect(held).toMatchObject({ job: { status: "READY" }, template: { status: "READY" } });
 });

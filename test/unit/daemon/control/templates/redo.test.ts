@@ -7,7 +7,7 @@ import {
   submitRedo,
   type RedoDeps,
 } from "../../../../../src/daemon/control/templates/redo.ts";
-import { afterFailure } from "../../../../../src/daemon/control/templates/job-failure.ts";
+import { afterFailure } from "../../../../../src/domain/job/replica-results.ts";
 import {
   lostImageWork,
   type LostImageDeps,
