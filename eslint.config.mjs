@@ -59,6 +59,13 @@ const assignedFunctions = [
   message: "pass this to the constructor or the call, or subscribe: an assignment hides a circle",
 }));
 
+/** A spread also passes what a module's type does not name, and hides what the module depends on. */
+const spreadDependencies = {
+  selector:
+    ":matches(CallExpression, NewExpression, VariableDeclarator:not([id.typeAnnotation])) > ObjectExpression > SpreadElement[argument.type=/^(Identifier|MemberExpression|CallExpression)$/]",
+  message: "pass each dependency by its name",
+};
+
 const TEST_CALL =
   "CallExpression:matches([callee.name=/^(it|test|describe|(before|after)(All|Each))$/], [callee.callee.object.name=/^(it|test|describe)$/])";
 const testSyntax = [
@@ -137,6 +144,20 @@ export default tseslint.config(
     files: ["src/daemon/{control,start}/**"],
     rules: {
       "no-restricted-syntax": ["error", ...sourceSyntax, ...sandboxRowWrites, ...assignedFunctions],
+    },
+  },
+  {
+    files: ["src/daemon/start/*.ts"],
+    // These spread options and settings.
+    ignores: ["src/daemon/start/{bucket-client,refs-thread,secrets,serve}.ts"],
+    rules: {
+      "no-restricted-syntax": [
+        "error",
+        ...sourceSyntax,
+        ...sandboxRowWrites,
+        ...assignedFunctions,
+        spreadDependencies,
+      ],
     },
   },
   {

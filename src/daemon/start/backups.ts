@@ -35,7 +35,6 @@ import { fetchHeld } from "../control/replicas/frozen-replicas.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
 import { readBucketKey } from "./bucket-secrets.ts";
 import type { Work } from "./builds.ts";
-import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 import type { Usage } from "./usage.ts";
@@ -75,11 +74,12 @@ async function createHeader(
   files: BackupFiles,
   volumes?: VolumeList,
 ): Promise<BackupContent["header"]> {
+  const { mounts, cluster } = state;
   const { key, warning } = await saveBucketKey(state.config);
   const unread = state.catalog.quarantinedRows().length;
   const doubts = [
-    whyOutOfTouch(state),
-    quorumView(state).available ? "" : "this node has no quorum, and the others may have one",
+    whyOutOfTouch({ mounts, cluster }),
+    quorumView({ cluster }).available ? "" : "this node has no quorum, and the others may have one",
     unread === 0 ? "" : `${unread} stored rows cannot be read; see \`templatecenter doctor\``,
   ];
   return {
@@ -125,12 +125,15 @@ async function openArtifact(
   artifact: ArtifactRecord,
   signal = new AbortController().signal,
 ) {
+  const { imageSupply, clock, nodeId, catalog, store, nodes, swarm, isInBucket } = state;
   const { artifact_id: id, digest } = artifact;
-  const deps = { ...state, isHeldElsewhere: () => isHeldElsewhere(state, state.nodeId, artifact) };
-  if (state.store.find(id)?.digest !== digest) await fetchHeld(deps, artifact, signal);
-  const opened = await openHeldImage(state, artifact, signal);
+  const isHeld = () => isHeldElsewhere({ clock, catalog, nodes, isInBucket }, nodeId, artifact);
+  if (store.find(id)?.digest !== digest) {
+    await fetchHeld({ clock, swarm, isHeldElsewhere: isHeld }, artifact, signal);
+  }
+  const opened = await openHeldImage({ imageSupply, store }, artifact, signal);
   if (opened !== undefined) return opened;
-  throw new AppError("artifact_corrupt", `${id} is damaged on ${state.nodeId}`);
+  throw new AppError("artifact_corrupt", `${id} is damaged on ${nodeId}`);
 }
 
 type BackupDeps = Pick<
@@ -144,12 +147,17 @@ type BackupDeps = Pick<
   };
 
 export function openBackups(state: State, deps: BackupDeps, opened: Closers): Backups {
+  const { imageSupply, config, log, clock, random, nodeId, queues } = state;
+  const { catalog, records, facts, store, folders, transport, members } = state;
+  const { nodes, meter, space, volumes, provenances, inventory } = state;
   const { services, driver, replicas, files, artifacts, bucket, usage } = deps;
   const { sandboxes, sandboxRpc, volumeService, checkpointFiles } = deps;
-  const { config, clock, random } = state;
-  const shared = forModule(state, "backup");
   const rebuilder = new Rebuilder({
-    ...shared,
+    log: log.child({ module: "backup" }),
+    clock,
+    queues,
+    catalog,
+    records,
     async redo(id) {
       const context = { requestId: random.uuid(), actor: "restore" };
       return (await services.templates.redo(id, {}, context)).job_id;
@@ -162,13 +170,56 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
     const keys = Object.keys(saved).filter((key) => !HOST_SPECIFIC_KEYS.test(key));
     return keys.filter((key) => !isDeepStrictEqual(saved[key], own[key]));
   };
-  const openVolume = createVolumeExports({ ...shared, driver, sandboxes, checkpointFiles });
-  const openSandbox = createSandboxExports({ ...shared, driver, sandboxes, checkpointFiles });
+  const openVolume = createVolumeExports({
+    clock,
+    random,
+    nodeId,
+    transport,
+    members,
+    space,
+    volumes,
+    driver,
+    sandboxes,
+    checkpointFiles,
+  });
+  const openSandbox = createSandboxExports({
+    imageSupply,
+    clock,
+    random,
+    nodeId,
+    records,
+    store,
+    transport,
+    members,
+    space,
+    volumes,
+    driver,
+    sandboxes,
+    checkpointFiles,
+  });
   const listSandboxes = async (ids?: string[]) =>
     (await sandboxRpc.list({ ...(ids && { ids }) })).items.filter(isWorthBackup);
-  const forSandboxes: RestoreDeps["forSandboxes"] = { ...shared, driver, sandboxes, sandboxRpc };
+  const forSandboxes: RestoreDeps["forSandboxes"] = {
+    clock,
+    random,
+    nodeId,
+    catalog,
+    records,
+    store,
+    space,
+    inventory,
+    driver,
+    sandboxes,
+    sandboxRpc,
+  };
   const forVolumes: RestoreDeps["forVolumes"] = {
-    ...shared,
+    clock,
+    random,
+    records,
+    store,
+    space,
+    volumes,
+    inventory,
     driver,
     findVolume: (key) => volumeService.find(key),
     claimVolume: (key, work) => sandboxRpc.claimVolume(key, work),
@@ -182,13 +233,20 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
       // Before the records, which then have the project of each volume and each sandbox's template.
       const listed = wanted.volumes ? await volumeService.list() : undefined;
       const infos = wanted.sandboxes ? await listSandboxes() : undefined;
-      const keys = acceptsMissing === "nothing" ? listKeyFiles(state.records.list("secret")) : [];
+      const keys = acceptsMissing === "nothing" ? listKeyFiles(records.list("secret")) : [];
       if (acceptsMissing !== "all") assertReachable(listed?.items ?? [], infos ?? [], keys);
       const pullChecks = new PullChecks({ clock, origins: deps.origins });
-      const isWanted = async (template: TemplateRecord) =>
-        wanted.files === "irreplaceable"
-          ? (await whyIrreplaceable({ ...shared, pullChecks }, template, signal)) !== undefined
-          : wanted.files === "all" && hasFiles(shared, template);
+      const isWanted = async (template: TemplateRecord) => {
+        if (wanted.files !== "irreplaceable") {
+          return wanted.files === "all" && hasFiles({ catalog, records, nodes }, template);
+        }
+        const why = await whyIrreplaceable(
+          { catalog, records, nodes, pullChecks },
+          template,
+          signal,
+        );
+        return why !== undefined;
+      };
       return writeBackup({
         header: await createHeader(state, wanted.files, listed),
         maxVersion: wanted.maxVersion,
@@ -207,7 +265,7 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
           clock,
           signal,
         },
-        records: captureRecords(state.catalog),
+        records: captureRecords(catalog),
         isWanted,
         ...(wanted.maxVersion >= BACKUP_VERSIONS.withSandboxes && {
           openArtifact: (artifact) => openArtifact(state, artifact, signal),
@@ -224,8 +282,34 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
       isRestoring = true;
       try {
         const { restoreBackup } = await import("../control/backups/restore.ts");
-        const all = { ...shared, driver, replicas, files, artifacts, rebuilder, differing, bucket };
-        return await restoreBackup({ ...all, usage, forVolumes, forSandboxes }, source, options);
+        return await restoreBackup(
+          {
+            log: log.child({ module: "backup" }),
+            clock,
+            random,
+            catalog,
+            records,
+            facts,
+            store,
+            folders,
+            nodes,
+            meter,
+            space,
+            provenances,
+            driver,
+            replicas,
+            files,
+            artifacts,
+            rebuilder,
+            differing,
+            bucket,
+            usage,
+            forVolumes,
+            forSandboxes,
+          },
+          source,
+          options,
+        );
       } finally {
         isRestoring = false;
       }

@@ -34,54 +34,115 @@ export interface BucketWork {
 export function createBucketWork(
   state: State,
   { driver, replicas, transfers: { files: localFiles, snapshotLayers } }: Runtime,
-  { close, ...own }: OpenedBucket,
+  { files, bucket, log, close }: OpenedBucket,
 ): BucketWork {
-  const { config, metrics, catalog, records, nodes } = state;
-  const isUser = ({ node_id, healthy, bucket }: NodeFact): boolean =>
+  const { config, clock, random, metrics, queues, catalog, records, store } = state;
+  const { content, members, nodes, mounts, cluster, paceUpload, provenances } = state;
+  const isUser = ({ node_id, healthy, bucket: fact }: NodeFact): boolean =>
     node_id === nodes.self ||
-    (healthy && bucket?.key_id === own.bucket.key?.id && bucket?.problem === undefined);
-  const base = {
-    ...state,
-    ...own,
+    (healthy && fact?.key_id === bucket.key?.id && fact?.problem === undefined);
+  const { hashChunks } = state.bulk;
+  const graceMs = config.bucket_grace_ms;
+  const ownFolder = () => findOwnFolder({ random, records, members });
+  const listUsers = () => nodes.all().filter(isUser);
+  const entries = new Entries({
+    clock,
+    paceUpload,
+    files,
+    bucket,
     compress,
-    hashChunks: state.bulk.hashChunks,
-    graceMs: config.bucket_grace_ms,
-    ownFolder: () => findOwnFolder(state),
-    listUsers: () => nodes.all().filter(isUser),
-  };
-  const entries = new Entries(base);
-  const shared = { ...base, entries };
-  const images = new BucketImages(shared);
+    hashChunks,
+    ownFolder,
+  });
+  const images = new BucketImages({
+    catalog,
+    records,
+    store,
+    provenances,
+    files,
+    graceMs,
+    entries,
+  });
   const snapshots = new BucketSnapshots({
-    ...shared,
+    catalog,
+    records,
+    content,
+    files,
+    graceMs,
+    entries,
     driver,
     replicas,
     localFiles,
     snapshotLayers,
   });
-  const checkpoints = new BucketCheckpoints({ ...shared, saved: state.inventory.saved });
+  const checkpoints = new BucketCheckpoints({
+    records,
+    files,
+    bucket,
+    ownFolder,
+    entries,
+    saved: state.inventory.saved,
+  });
   const sources: ItemSource[] = [images, snapshots, checkpoints];
-  const uploads = new Uploads({ ...shared, self: nodes.self, sources });
+  const uploads = new Uploads({
+    log,
+    clock,
+    queues,
+    bucket,
+    listUsers,
+    entries,
+    self: nodes.self,
+    sources,
+  });
   const repairAfterMs = config.on_demand_repair_after_ms;
-  const lostSnapshots = new LostSnapshots({ ...shared, images, repairAfterMs });
+  const lostSnapshots = new LostSnapshots({
+    log,
+    clock,
+    random,
+    catalog,
+    records,
+    nodes,
+    files,
+    listUsers,
+    entries,
+    images,
+    repairAfterMs,
+  });
   const findUnused = async (all: readonly BucketEntry[]) => {
     const found = sources.map((one) => one.findUnused(all.filter(({ kind }) => kind === one.kind)));
     return new Map((await Promise.all(found)).flat());
   };
   const worker = createBucketWorker({
-    ...shared,
+    clock,
+    queues,
+    catalog,
+    nodes,
+    files,
+    bucket,
+    graceMs,
+    listUsers,
+    entries,
     uploads,
     lostSnapshots,
-    collector: new Collector({ ...shared, findUnused }),
+    collector: new Collector({
+      log,
+      clock,
+      files,
+      bucket,
+      graceMs,
+      ownFolder,
+      entries,
+      findUnused,
+    }),
     isInTouch: () =>
-      whyOutOfTouch(state) === "" &&
-      quorumView(state).available &&
+      whyOutOfTouch({ mounts, cluster }) === "" &&
+      quorumView({ cluster }).available &&
       catalog.quarantinedRows().length === 0,
   });
   const url = `${config.bucket_url.replace(/\/+$/, "")}/${config.bucket_prefix}`;
   metrics.bucket.watch(() => worker.fact());
   return {
-    service: createBucketService({ ...shared, url, uploads }),
+    service: createBucketService({ bucket, ownFolder, entries, url, uploads }),
     restore: {
       list: () => entries.refresh(),
       image: (saved) => images.restore(saved),
@@ -93,7 +154,7 @@ export function createBucketWork(
     holds(templateId) {
       const template = records.get("template", templateId);
       const image = records.get("artifact", template?.artifact_id ?? "");
-      if (template === undefined || !own.files.isAvailable(image?.digest ?? "")) return false;
+      if (template === undefined || !files.isAvailable(image?.digest ?? "")) return false;
       return template.kind === "template" || snapshots.isKnownIntact(template);
     },
     start(opened) {

@@ -4,7 +4,6 @@ import { serveJobRpc } from "../control/jobs/job-rpc.ts";
 import { Variants } from "../control/templates/variants.ts";
 import type { Egress } from "./egress.ts";
 import { listRootfsPackages } from "../../images/rootfs-packages.ts";
-import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { GuestMemory } from "../control/builds/build-guest.ts";
 import { createStepBuilds } from "../control/builds/step-builds.ts";
@@ -45,13 +44,37 @@ export function createSteps(
   { driver, memory, egress, buildEgress, secretKeys }: Guests,
   uploads: Uploads,
 ) {
-  const { config, dirs } = state;
-  const common = forModule(state, "steps");
+  const { imageSupply, config, log, clock, random, bulk, records, facts } = state;
+  const { store, folders, isolateGuests, readNodeCertificates, dirs } = state;
+  const { space, swarm, provenances, projects, projectSuspensions, quotas } = state;
   const limitBytes = config.build_cache_bytes;
-  const stepCache = new StepCache({ ...common, driver, dir: dirs.builds, limitBytes });
+  const stepCache = new StepCache({
+    log: log.child({ module: "steps" }),
+    clock,
+    random,
+    folders,
+    driver,
+    dir: dirs.builds,
+    limitBytes,
+  });
   const buildDisks = new BuildDisks(driver);
   const steps = createStepBuilds({
-    ...common,
+    imageSupply,
+    clock,
+    random,
+    bulk,
+    records,
+    facts,
+    store,
+    folders,
+    isolateGuests,
+    readNodeCertificates,
+    projectSuspensions,
+    space,
+    swarm,
+    provenances,
+    projects,
+    quotas,
     files: state.artifactLocks,
     buildDisks,
     driver,
@@ -73,17 +96,42 @@ export function createBuilds(
   { sourceDeps, ...images }: Images,
   { steps, ...stepParts }: Steps = {},
 ): Work {
-  const { config, random, metrics, records, jobRpc } = state;
+  const { projectSuspensions, jobLog, config, log, clock, random } = state;
+  const { metrics, queues, catalog, records, facts, transport, members } = state;
+  const { nodes, leaderships, spaceWaits, jobRpc, templateQuota } = state;
+  const { source, scratchDir, dropScratch, planInjection } = sourceDeps;
   const variants = new Variants({
-    ...state,
-    ...sourceDeps,
+    jobLog,
+    clock,
+    random,
+    queues,
+    catalog,
+    records,
+    nodes,
+    source,
+    scratchDir,
+    dropScratch,
     jobDeadlineMs: config.job_deadline_ms,
     keepCredentials: (...input) => builds.keepCredentials(...input),
   });
   const builds: BuildsWorker = new BuildsWorker({
-    ...forModule(state, "builds"),
-    ...sourceDeps,
-    ...(steps && { steps }),
+    projectSuspensions,
+    jobLog,
+    log: log.child({ module: "builds" }),
+    clock,
+    queues,
+    catalog,
+    records,
+    facts,
+    nodes,
+    leaderships,
+    spaceWaits,
+    templateQuota,
+    source,
+    scratchDir,
+    dropScratch,
+    planInjection,
+    steps,
     artifacts: images.artifacts,
     variants,
     concurrency: config.concurrent_builds,
@@ -96,8 +144,11 @@ export function createBuilds(
         : undefined,
   });
   serveJobRpc({
-    ...state,
-    findManifest: sourceDeps.source.findManifest,
+    jobLog,
+    records,
+    transport,
+    members,
+    findManifest: source.findManifest,
     getCredentials: (jobId) => builds.getCredentials(jobId),
   });
   return {
@@ -105,8 +156,8 @@ export function createBuilds(
     ...stepParts,
     builds,
     variants,
-    checkLogin: createLoginCheck(sourceDeps.source, records),
+    checkLogin: createLoginCheck(source, records),
     inspectImage: (request, call) =>
-      inspectImage({ ...sourceDeps, records, random, nodes: state.nodes }, request, call),
+      inspectImage({ source, scratchDir, dropScratch, records, random, nodes }, request, call),
   };
 }

@@ -6,7 +6,6 @@ import { createExports } from "../control/bundles/exports.ts";
 import { createImports } from "../control/bundles/imports.ts";
 import { createRelay } from "../control/bundles/relay.ts";
 import { withoutRecord } from "../control/jobs/find-jobs.ts";
-import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
@@ -21,25 +20,54 @@ export function createBundleService(
   { driver, replicas }: Pick<Runtime, "driver" | "replicas">,
   { files, templates, refuseWhenDraining }: BundleDeps,
 ): BundleService {
-  const { config, records, nodes, membership } = state;
+  const { imageSupply, jobLog, config, version, log, clock, random } = state;
+  const { catalog, records, facts, store, transport, members, nodes } = state;
+  const { space, artifactHolds, isInBucket, provenances, membership } = state;
   const signer = () => membership.signer();
-  const shared = { ...state, driver, replicas, signer };
   const exports = createExports({
-    ...shared,
+    imageSupply,
+    version,
+    clock,
+    catalog,
+    records,
+    facts,
+    store,
+    members,
+    driver,
+    replicas,
+    signer,
     async openCached(artifact, signal) {
       const chunks = state.chunkServices?.chunks;
-      return chunks?.isPrepared(artifact.digest) && isHeldElsewhere(state, state.nodeId, artifact)
+      return chunks?.isPrepared(artifact.digest) &&
+        isHeldElsewhere({ clock, catalog, nodes, isInBucket }, state.nodeId, artifact)
         ? openCachedImage(chunks, artifact.digest, signal)
         : undefined;
     },
   });
   const imports = createImports({
-    ...forModule(shared, "import"),
+    jobLog,
+    log: log.child({ module: "import" }),
+    clock,
+    random,
+    records,
+    facts,
+    store,
+    members,
+    nodes,
+    space,
+    artifactHolds,
+    provenances,
+    driver,
+    replicas,
+    signer,
     files,
     jobDeadlineMs: config.job_deadline_ms,
   });
   const relay = createRelay({
-    ...state,
+    clock,
+    random,
+    transport,
+    members,
     isUp: (nodeId) => nodes.get(nodeId)?.healthy === true,
     findProject: (id) => records.get("template", id)?.project,
     async open(id, signal) {

@@ -9,7 +9,7 @@ import { NodeChunkStore, type ChunkStoreDeps } from "../control/chunks/chunk-sto
 import { StartLists, type StartListDeps } from "../control/chunks/start-lists.ts";
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
 import { DiskServer } from "../../runtime/nbd/disk-server.ts";
-import { forModule, type DaemonDeps } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 
 export interface OpenedChunkFiles {
   readonly cache: ChunkCache;
@@ -60,15 +60,37 @@ export function createChunks(
     Pick<StartListDeps, "swarm" | "bucketLists">,
   opened: (() => Promise<void>)[],
 ): Chunks {
-  const deps = forModule(node, "chunks");
-  const { clock, log, metrics, queues, version } = deps;
+  const { version, clock, metrics, queues, records, store } = node;
+  const { cache, images, prepared, swarm, pins, space } = parts;
+  const { provenances, describeDamage, bucketLists } = parts;
+  const log = node.log.child({ module: "chunks" });
   const chunks: NodeChunkStore = new NodeChunkStore({
-    ...deps,
-    ...parts,
+    log,
+    clock,
+    records,
+    store,
+    cache,
+    images,
+    prepared,
+    swarm,
+    pins,
+    space,
+    provenances,
+    describeDamage,
     onFetched: (reason, bytes) => metrics.chunks.fetched(reason, bytes),
     onPrepare: () => disks.warm(),
   });
-  const startLists = new StartLists({ ...deps, ...parts, chunks });
+  const startLists = new StartLists({
+    log,
+    clock,
+    queues,
+    records,
+    store,
+    images,
+    swarm,
+    bucketLists,
+    chunks,
+  });
   const disks = new DiskServer({
     source: chunks,
     onStartReads: (reads) => void startLists.record(reads),
@@ -86,7 +108,7 @@ export function createChunks(
   metrics.chunks.watch(() => ({
     ...chunks.usage(),
     ...disks.status(),
-    evictedBytes: parts.cache.evictedBytes,
+    evictedBytes: cache.evictedBytes,
   }));
   const status = () => {
     const { bytes, limitBytes: limit_bytes, images } = chunks.usage();

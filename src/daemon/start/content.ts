@@ -6,7 +6,6 @@ import { ContentScrub } from "../control/content/content-scrub.ts";
 import { Merges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
 import { stopAll } from "../../system/work/work-queues.ts";
-import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -15,8 +14,8 @@ export function createMerges(
   state: State,
   { driver: { layers }, sandboxes }: Runtime,
 ): Merges | undefined {
+  const { log, clock, queues, meter, space, volumes, quotas } = state;
   if (layers === undefined) return undefined;
-  const { volumes } = state;
   const list = () => [
     ...sandboxes.list().map(({ sandbox_id }) => sandbox_id),
     ...volumes.list().map(volumeKey).map(volumes.imagePath),
@@ -25,7 +24,12 @@ export function createMerges(
     isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
   const concurrency = findConcurrency(usableCores()).merges;
   return new Merges({
-    ...forModule(state, "merges"),
+    log: log.child({ module: "merges" }),
+    clock,
+    queues,
+    meter,
+    space,
+    quotas,
     concurrency,
     layers,
     list,
@@ -48,10 +52,19 @@ export function startContentWork(
   { driver: { layers }, transfers }: Runtime,
   durability: Durability,
 ) {
-  const { volumes } = state;
+  const { log, clock, content, nodes, space, volumes, paceUpload } = state;
+  const { sources, compress, files } = transfers;
   const scrub = new ContentScrub({
-    ...forModule(state, "scrub"),
-    ...transfers,
+    log: log.child({ module: "scrub" }),
+    clock,
+    queues: state.queues,
+    content,
+    nodes,
+    space,
+    paceUpload,
+    sources,
+    compress,
+    files,
     async *listLinks() {
       yield* layers?.listLinks() ?? [];
       yield* volumes.listLinks();

@@ -8,7 +8,6 @@ import {
   PackedConversions,
   type PackedConversionDeps,
 } from "../control/artifacts/packed-conversions.ts";
-import { forModule } from "./deps.ts";
 import type { BaseState } from "./state.ts";
 
 /** Undefined on a host without a chunk store. Call it before chunks are first collected. */
@@ -17,17 +16,36 @@ export function createConversions(
   { packed: builder }: RootfsBuilder,
   reserveSpace: PackedConversionDeps["reserveSpace"],
 ) {
-  const { packed } = state.store;
+  const { clock, nodeId, queues, catalog, records, store, transport, members, isUp } = state;
+  const log = state.log.child({ module: "layers" });
+  const { packed } = store;
   if (packed === undefined || builder === undefined) return undefined;
-  const deps = {
-    ...forModule(state, "layers"),
+  const states = new FileLayerStates({ clock, store, packed });
+  const running = new RunningConversions(clock);
+  const exchange = new LayerExchange({
+    log,
+    clock,
+    transport,
+    members,
+    isUp,
     packed,
-    states: new FileLayerStates({ ...state, packed }),
-    running: new RunningConversions(state.clock),
-  };
-  const exchange = new LayerExchange({ ...deps, offers: state.cluster.swarm });
+    states,
+    running,
+    offers: state.cluster.swarm,
+  });
   return {
-    conversions: new PackedConversions({ ...deps, exchange, builder, reserveSpace }),
-    followStates: () => startFollowingStates({ ...deps, exchange }),
+    conversions: new PackedConversions({
+      log,
+      clock,
+      nodeId,
+      packed,
+      states,
+      running,
+      exchange,
+      builder,
+      reserveSpace,
+    }),
+    followStates: () =>
+      startFollowingStates({ nodeId, queues, catalog, records, store, states, exchange }),
   };
 }

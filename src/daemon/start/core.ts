@@ -66,27 +66,49 @@ function isApiExposed({ config, accessTokens }: State, url: string): boolean {
 }
 
 export function createCore(state: State, runtime: Runtime, work: Work, host: HostDeps): Core {
-  const { config, log, clock, cluster } = state;
-  const diskUse = createDiskUse(state, runtime, work);
+  const { config, version, log, clock, nodeId, catalog, records, facts, store, transport } = state;
+  const { members, nodes, meter, space, volumes, mounts, cluster, inventory, coverage } = state;
+  const { sandboxes, replicas } = runtime;
+  const { stepCache, uploads, buildDisks } = work;
+  const { isDraining, restart, sharedPort, bucket, cpuCount, memoryBytes, busyCpus, meters } = host;
+  const diskUse = createDiskUse(
+    { clock, nodeId, records, meter, volumes, inventory },
+    { sandboxes, replicas },
+    { stepCache, uploads, buildDisks },
+  );
   const { fullMeter, findHoldings } = diskUse;
-  const own = createLocalDisk({ ...state, meter: fullMeter, diskCleanup: host.diskCleanup });
-  const diskRpc = createDiskRpc({ ...state, own });
+  const own = createLocalDisk({
+    nodeId,
+    catalog,
+    store,
+    space,
+    meter: fullMeter,
+    diskCleanup: host.diskCleanup,
+  });
+  const diskRpc = createDiskRpc({ transport, members, own });
   const publishNode = createNodeFact({
-    ...state,
+    version,
+    log,
+    clock,
+    facts,
+    nodes,
+    mounts,
+    cluster,
+    coverage,
     meter: fullMeter,
     driver: runtime.driver,
     driverDetail: runtime.detail,
     diagnoseKvm: runtime.diagnoseKvm,
-    ...(runtime.failure === undefined ? {} : { driverFailure: runtime.failure }),
+    driverFailure: runtime.failure,
     isApiExposed: () => isApiExposed(state, host.address()),
     nodeIp: runtime.nodeIp,
     dataId: host.dataId,
     address: host.address,
     certificateEnd: host.certificateEnd,
-    bucket: host.bucket?.fact,
+    bucket: bucket?.fact,
     labels: Object.fromEntries(config.node_labels.map(parseNodeLabel)),
-    cpuCount: host.cpuCount,
-    memoryBytes: host.memoryBytes,
+    cpuCount,
+    memoryBytes,
     describeMemoryLimit: host.describeMemoryLimit,
     architectures: listOwnArchitectures(config.architectures, runtime.driver.name),
     resnapshotIntervalMs: config.resnapshot_interval_ms,
@@ -98,7 +120,18 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     unpublishedAddresses: () => cluster.unpublishedAddresses(),
     auditHead: () => state.auditTrail.publishedHead(),
   });
-  const control = createControl({ ...state, diskRpc }, runtime, work, { ...host, publishNode });
+  const control = createControl(state, runtime, work, {
+    diskRpc,
+    isDraining,
+    restart,
+    sharedPort,
+    bucket,
+    cpuCount,
+    memoryBytes,
+    busyCpus,
+    meters,
+    publishNode,
+  });
   let lastRound = clock.monotonic();
   return {
     ...control,
@@ -110,14 +143,14 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
       await state.accessTokens.load();
       await runtime.cleanupPlans.load();
       await cluster.start();
-      logRename(state.catalog, state.nodes, log);
+      logRename(catalog, nodes, log);
       await recoverArtifacts(work.artifacts, log);
       await control.durability.load();
       await control.moves.recover();
       diskUse.start();
-      await state.inventory.start({
-        sandboxes: () => runtime.sandboxes.list(),
-        volumes: () => state.volumes.list(),
+      await inventory.start({
+        sandboxes: () => sandboxes.list(),
+        volumes: () => volumes.list(),
         limits: state.quotas.limits,
       });
       await publishNode();
@@ -130,7 +163,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
         waitsForResync: true,
         retry: { ...RETRY.write, maxMs: ROUND_MS },
         watch: () => [
-          state.catalog.subscribe(({ kind, owner }) => {
+          catalog.subscribe(({ kind, owner }) => {
             if (kind === "replica" && owner === config.node_id) heartbeat.add();
           }),
           ...(runtime.watchTrials ? [runtime.watchTrials(() => heartbeat.add())] : []),
@@ -140,9 +173,9 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
         run: () => publishNode().finally(() => (lastRound = clock.monotonic())),
       });
       opened.push(async () => void heartbeat.stop());
-      await startWorkers(state, runtime, { ...work, ...control }, opened);
+      await startWorkers(state, runtime, work, control, opened);
     },
-    pauseForShutdown: runtime.sandboxes.pauseForShutdown,
+    pauseForShutdown: sandboxes.pauseForShutdown,
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
 }

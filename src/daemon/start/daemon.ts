@@ -24,8 +24,8 @@ import { limitHeapGrowth } from "../host/heap.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
 import { startSharingUpgrade } from "../control/templates/sharing-upgrade.ts";
-import { forModule, type DaemonDeps } from "./deps.ts";
-import { openState, type Closers } from "./state.ts";
+import type { DaemonDeps } from "./deps.ts";
+import { openState, type Closers, type HostState } from "./state.ts";
 import { keepUploads } from "../control/builds/upload-copies.ts";
 import { openApiTokens } from "./api-tokens.ts";
 import { openBackups } from "./backups.ts";
@@ -92,15 +92,19 @@ export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
 }
 
 async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
-  const { config, clock, metrics, version } = deps;
+  const { config, version, clock, metrics } = deps;
   const base = await openState(deps, () => core, opened);
   const { uploads, uploadService } = await openUploads(base);
   const images = await openImages(base, uploads);
-  const state = { ...base, imageSupply: images.imageSupply };
+  const state: HostState = { ...base, imageSupply: images.imageSupply };
+  const { log, queues, catalog, records, store, nodes, isUp, isInTouch, members } = state;
+  const { membership, cluster, formation, inventory, accessTokens, auditTrail } = state;
   const runtime = await openRuntime(state, opened);
+  const { sandboxes, replicas, sandboxRpc, volumeService } = runtime;
+  const { driver, checkpointFiles, requestLog } = runtime;
   const steps = createSteps(state, runtime, uploads);
   const work = createBuilds(state, images, steps);
-  const { catalog, membership, cluster, queues } = state;
+  const { artifacts, files, origins } = work;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
   const restartWanted = new Promise<string>((resolve) => (restart = resolve));
@@ -131,7 +135,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
       availableMemory: freeMemory,
     },
   });
-  const services = withRoomForDeletions(core.services, { ...state, diskRpc: core.diskRpc });
+  const services = withRoomForDeletions(core.services, {
+    nodes,
+    isUp,
+    diskRpc: core.diskRpc,
+  });
   if (membership.file !== undefined) {
     cluster.attach(await core.connect(membership.file.preshared_key));
   }
@@ -144,11 +152,24 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   await steps.stepCache.load();
   disk.start(opened);
   const hasQuorum = () => quorumView({ cluster }).available;
-  metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
+  const { transport, liveness, registers, replication, swarm, warnings } = cluster;
+  metrics.watch({
+    catalog,
+    services,
+    cluster: { transport, members, liveness, registers, replication, swarm, warnings, hasQuorum },
+    clock,
+  });
   metrics.watchQueues(() => queues.status());
   await core.work(opened);
   const sharingUpgrade = await startSharingUpgrade({
-    ...forModule(state, "sharing"),
+    clock: state.clock,
+    members,
+    log: log.child({ module: "sharing" }),
+    queues,
+    catalog,
+    records,
+    isUp,
+    isInTouch,
     hasProjects: () => services.projects.list().length > 0,
     sandboxes: services.sandboxes,
     sandboxHistory,
@@ -156,7 +177,6 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(async () => void sharingUpgrade.stop());
   opened.push(guardDisk(state, runtime, work, disk.evictions, core.fullMeter));
   bucket?.start(opened);
-  const { requestLog } = runtime;
   const keyCopies = runtime.secretKeys.startCopying();
   opened.push(
     async () => void keyCopies.stop(),
@@ -169,47 +189,33 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     storage: () => state.meter.latest(),
     kvmProblem: runtime.kvmProblem,
     checkCluster:
-      channel && createReadiness({ ...state, listUnresumed: core.lifecycle.listUnresumed }),
+      channel &&
+      createReadiness({ cluster, formation, listUnresumed: core.lifecycle.listUnresumed }),
   });
-  const { nodes, inventory } = state;
-  const relayDeps = {
-    ...runtime,
-    nodes,
-    inventory,
-    ...cluster,
-    transport: state.transport,
-    clock: state.clock,
-    durability: core.durability,
-  };
-  const { accessTokens, auditTrail, store } = state;
   const apiTokens = await openApiTokens(config, deps.log);
   if (config.api_token_file !== "")
     opened.push(queues.every("api-token-file", TOKEN_FILE_MS, () => apiTokens.reload()));
-  const access = { accessTokens, apiTokens: apiTokens.list, audit: auditTrail.log, store };
-  const restoring = {
-    ...runtime,
-    ...work,
-    services,
-    bucket: bucket?.restore,
-    usage: core.usage.reports,
-  };
-  const backups = openBackups(state, restoring, opened);
-  const served = {
-    health,
-    catalog,
-    catchUp: state.catchUp,
-    services,
-    awaitResponse: core.awaitResponse,
-    tokenCipher: runtime.secretKeys,
-    guests,
-    webhooks,
-    sandboxHistory,
-    backups,
-    bucket: bucket?.service,
-    uploads: uploadService,
-  };
+  const backups = openBackups(
+    state,
+    {
+      sandboxes,
+      replicas,
+      sandboxRpc,
+      volumeService,
+      driver,
+      checkpointFiles,
+      artifacts,
+      files,
+      origins,
+      services,
+      bucket: bucket?.restore,
+      usage: core.usage.reports,
+    },
+    opened,
+  );
   await core.leaving.start({
-    ...core.usage,
+    ledger: core.usage.ledger,
+    meter: core.usage.meter,
     uploads,
     swarm: state.swarm,
     durability: core.durability,
@@ -217,10 +223,42 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     waitingEvents,
     sandboxHistory,
   });
-  const debugReport = createDebugReport({ ...deps, health }, services, runtime.sandboxes);
+  const debugReport = createDebugReport(deps, { services, health, sandboxes });
   const listening = await openListeners(
     deps,
-    { ...relayDeps, ...access, ...served, debugReport, queues, packets, volumeServer },
+    {
+      sandboxes,
+      sandboxRpc,
+      volumeService,
+      driver,
+      nodes,
+      inventory,
+      transport: state.transport,
+      members,
+      liveness,
+      clock: state.clock,
+      durability: core.durability,
+      accessTokens,
+      apiTokens: apiTokens.list,
+      audit: auditTrail.log,
+      store,
+      health,
+      catalog,
+      catchUp: state.catchUp,
+      services,
+      awaitResponse: core.awaitResponse,
+      tokenCipher: runtime.secretKeys,
+      guests,
+      webhooks,
+      sandboxHistory,
+      backups,
+      bucket: bucket?.service,
+      uploads: uploadService,
+      debugReport,
+      queues,
+      packets,
+      volumeServer,
+    },
     opened,
   );
   http.listening = listening;
@@ -230,7 +268,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   await writeDaemonFile(config, version, listening);
   const limitHeap = limitHeapGrowth(catalog);
   opened.push(
-    queues.every("heap-limit", 30_000, () => limitHeap(runtime.sandboxes.list().length)),
+    queues.every("heap-limit", 30_000, () => limitHeap(sandboxes.list().length)),
     queues.every("free-memory", 30_000, limitFreeMemory()),
     queues.every("spare-space", 30_000, () => state.spareSpace.keep()),
     startEvictions(state, disk.evictions, core.fullMeter),
@@ -240,13 +278,13 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     queues.every("unused-chunks", SWEEP_MS, () => state.chunkServices?.chunks.sweep()),
     queues.every("request-logs", REQUESTS_MS, () => requestLog.save()),
     queues.every("old-request-logs", SWEEP_MS, () =>
-      requestLog.sweep(() => [...runtime.sandboxes.list(), ...runtime.sandboxes.ended()]),
+      requestLog.sweep(() => [...sandboxes.list(), ...sandboxes.ended()]),
     ),
     queues.every("usage", USAGE_MS, () => core.usage.round()),
     queues.every("history", HISTORY_SPANS.hour.stepS * 1_000, () => core.history.round()),
     queues.every("mounts", MOUNTS_MS, () => state.mounts.changed()),
   );
-  const uploadCopies = keepUploads({ ...state, uploads });
+  const uploadCopies = keepUploads({ queues, catalog, records, nodes, uploads });
   opened.push(async () => void uploadCopies.stop());
   if (channel !== undefined) await startFormation(state, channel, core, opened);
   const readAccelerator = () => {
@@ -254,7 +292,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     return fact && reportAccelerator(fact);
   };
   const describeWork = () => {
-    const obstacle = state.formation.waitingFor();
+    const obstacle = formation.waitingFor();
     if (obstacle !== undefined) return `in no cluster yet; waits for ${obstacle}`;
     const active = queues
       .status()

@@ -1,18 +1,27 @@
 /** Joins the daemon's parts to the report for debug bundles, whose code loads at its first use. */
 import { isAppError, valuesIn, type Services } from "../../domain/index.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
+import type { ReportDeps } from "../debug/report.ts";
 import type { AppDeps } from "../http/kit/ports.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Health } from "./health.ts";
 
+interface DebugSources {
+  readonly services: Services;
+  readonly health: Health;
+  readonly sandboxes: Pick<Sandboxes, "running">;
+}
+
 export function createDebugReport(
-  { debug, version, clock, metrics, health }: DaemonDeps & { readonly health: Health },
-  services: Services,
-  sandboxes: Pick<Sandboxes, "running">,
+  { debug, version, clock, metrics }: DaemonDeps,
+  { services, health, sandboxes }: DebugSources,
 ): AppDeps["debugReport"] {
   if (debug === undefined) return undefined;
-  const deps = {
-    ...debug,
+  const { loaded, environment, recentLog } = debug;
+  const deps: ReportDeps = {
+    loaded,
+    environment,
+    recentLog,
     services,
     version,
     clock,

@@ -26,8 +26,3 @@ export interface DaemonDeps {
   /** Absent in the simulation. */
   readonly debug?: Pick<ReportDeps, "loaded" | "environment" | "recentLog">;
 }
-
-/** Returns the dependencies with a logger that names the module in each line. */
-export function forModule<Deps extends { readonly log: Log }>(deps: Deps, module: string): Deps {
-  return { ...deps, log: deps.log.child({ module }) };
-}

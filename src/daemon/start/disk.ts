@@ -10,7 +10,6 @@ import { createOrphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
 import { RESYNC_MS, type WorkQueue } from "../../system/work/work-queue.ts";
-import { forModule } from "./deps.ts";
 import type { State, Closers, HostState } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
@@ -24,6 +23,7 @@ import {
   collectPrunedFiles,
   reclaimCaches,
   trimBuildCache,
+  type ReclaimDeps,
 } from "../control/pruning/reclaiming.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { createMerges } from "./content.ts";
@@ -34,10 +34,17 @@ export function createDisk(
   { cleanup, origins, files }: Work,
   cache: StepCache,
 ) {
-  const { config, metrics, meter, mounts, dirs, dataDir, spareSpace } = state;
+  const { content, spareSpace, imageSupply, config, log, clock, metrics, nodeId, catalog } = state;
+  const { records, facts, dataDir, store, nodes, isInTouch, catchUp, dirs, meter } = state;
+  const { volumes, pins, artifactHolds, preexisting, mounts, cluster, chunks, onDemand } = state;
   const { replicas, transfers } = runtime;
   const known = createDataLayout({
-    ...state,
+    catalog,
+    records,
+    facts,
+    dataDir,
+    store,
+    pins,
     isWorking: (templateId) => replicas.isWorking(templateId),
   });
   // The evictions that are reported with the orphans depend on the same reasons.
@@ -46,8 +53,11 @@ export function createDisk(
     return storage !== undefined && isDiskFull(storage);
   };
   const orphans = createOrphans({
-    ...forModule(state, "orphans"),
-    workDir: state.dirs.work,
+    log: log.child({ module: "orphans" }),
+    clock,
+    nodeId,
+    dataDir,
+    workDir: dirs.work,
     layout: known.layout,
     prepare: (withReasons) => known.prepare(withReasons || isShort()),
     graceMs: config.orphan_grace_ms,
@@ -55,8 +65,17 @@ export function createDisk(
     assertRemovable: () => mounts.assertSame(),
   });
   const merges = createMerges(state, runtime);
-  const reclaiming = {
-    ...state,
+  const reclaiming: ReclaimDeps = {
+    log,
+    nodeId,
+    catalog,
+    records,
+    dataDir,
+    store,
+    catchUp,
+    pins,
+    chunks,
+    onDemand,
     cleanup,
     cache,
     orphans,
@@ -67,25 +86,59 @@ export function createDisk(
     trimChunkCache: async () => state.chunkServices?.chunks.trimCache(),
   };
   const evictions = createEvictions({
-    ...forModule(state, "eviction"),
+    log: log.child({ module: "eviction" }),
+    clock,
+    nodeId,
+    records,
+    store,
+    isInTouch,
+    meter,
     cleanup,
     orphans,
     drops:
       config.drop_unused_images === "on"
-        ? new ImageDrops({ ...forModule(state, "eviction"), origins, files, replicas })
+        ? new ImageDrops({
+            imageSupply,
+            log: log.child({ module: "eviction" }),
+            clock,
+            nodeId,
+            catalog,
+            records,
+            facts,
+            store,
+            nodes,
+            isInTouch,
+            catchUp,
+            pins,
+            artifactHolds,
+            origins,
+            files,
+            replicas,
+          })
         : undefined,
     reclaimCache: (bytes) => reclaimCaches(reclaiming, bytes),
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),
   });
+  const removeByName = createRemoval({ nodeId, catalog, isInTouch, preexisting, orphans });
   const gc = {
-    ...reclaiming,
+    reclaiming,
     evictions,
-    findUnusable: () => findUnusable(state),
-    removeByName: createRemoval({ ...state, orphans }),
+    removeByName,
+    findUnusable: () => findUnusable({ nodeId, catalog, store, mounts, volumes, preexisting }),
   };
   const pruner = createNodePruner({
-    ...reclaiming,
-    whyOutOfTouch: () => whyOutOfTouch(state),
+    content,
+    clock,
+    nodeId,
+    catalog,
+    records,
+    store,
+    catchUp,
+    pins,
+    artifactHolds,
+    cleanup,
+    cache,
+    whyOutOfTouch: () => whyOutOfTouch({ mounts, cluster }),
     measuredDirs: [
       join(dirs.artifacts, "sha256"),
       join(dirs.artifacts, CHUNK_STORE_FOLDER),
@@ -153,9 +206,14 @@ export function guardDisk(
   evictions: Evictions,
   meter: Pick<DiskMeter, "measure">,
 ): () => Promise<void> {
+  const { log, clock, nodeId, queues, quotas } = state;
   if (disks === undefined) return () => Promise.resolve();
   const { queue } = new DiskGuard({
-    ...forModule(state, "guest-disks"),
+    log: log.child({ module: "guest-disks" }),
+    clock,
+    nodeId,
+    queues,
+    quotas,
     disks,
     readFileSystems: createFileSystemReader(state.dirs),
     findProject: ({ sandboxId, templateId = "" }) =>

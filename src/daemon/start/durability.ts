@@ -1,9 +1,9 @@
 /** The part of the composition root that lets sandboxes and volumes outlive their node. */
 import { join } from "node:path";
+import type { DurabilityDeps } from "../control/ownership/copies/deps.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
 import type { Moves } from "../control/ownership/moves/moves.ts";
 import type { BucketWork } from "./bucket.ts";
-import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -13,10 +13,56 @@ export function createDurability(
   { shared }: Moves,
   bucket: BucketWork | undefined,
 ): Durability {
-  const deps = {
-    ...shared,
+  const { closing, owners, background, sandboxes, diskHolders, replicas } = shared;
+  const { driver, receiver, collector, memory, starts, fetchLoad } = shared;
+  const { findVolumeNode, snapshots, sandboxesDir, volumesDir, files, compress } = shared;
+  const { log, clock, random, queues, catalog, records, hub, store, content } = state;
+  const { folders, transport, members, nodes, isUp, catchUp, space, volumes } = state;
+  const { cluster, swarm, paceUpload, chunks, startLists, inventory, quotas } = state;
+  const deps: DurabilityDeps = {
+    closing,
+    owners,
+    background,
+    sandboxes,
+    volumes,
+    diskHolders,
+    inventory,
+    replicas,
+    driver,
+    receiver,
+    collector,
+    memory,
+    starts,
+    fetchLoad,
+    findVolumeNode,
+    startLists,
+    chunks,
+    swarm,
+    snapshots,
+    sandboxesDir,
+    volumesDir,
+    cluster,
+    clock,
+    log: log.child({ module: "durability" }),
+    catalog,
+    records,
+    nodes,
+    files,
+    compress,
+    space,
+    paceUpload,
+    content,
+    members,
+    transport,
+    random,
+    store,
     moveDeps: shared,
-    ...forModule(state, "durability"),
+    queues,
+    hub,
+    folders,
+    isUp,
+    catchUp,
+    quotas,
     sandboxRpc,
     volumeService,
     cleanupPlans,
@@ -24,5 +70,5 @@ export function createDurability(
     externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),
     repairAfterMs: state.config.durable_repair_after_ms,
   };
-  return new Durability(deps, state.hub);
+  return new Durability(deps, hub);
 }

@@ -23,7 +23,8 @@ export function createEgress(
   sandboxes: Sandboxes,
   proxy: EgressProxy | undefined,
 ): Egress {
-  const { folders, dataDir } = state;
+  const { clock, random, queues, catalog, records, dataDir } = state;
+  const { folders, transport, members, isolateGuests, projects } = state;
   const keysDir = join(dataDir, "secret-keys");
   const keyFiles: KeyFiles = {
     list: () => folders.names(keysDir),
@@ -33,18 +34,31 @@ export function createEgress(
       await replaceFile(join(keysDir, keyId), key, { mode: 0o600, flush: "file-and-folder" });
     },
   };
-  const secretKeys = new SecretKeys({ ...state, keyFiles });
+  const secretKeys = new SecretKeys({
+    random,
+    queues,
+    catalog,
+    records,
+    transport,
+    members,
+    keyFiles,
+  });
   const egress = new EgressPolicies({
-    ...state,
+    clock,
+    random,
+    records,
     secretKeys,
     proxy: driver.redirectsToProxy && proxy,
   });
   const dir = join(dataDir, "requests");
   const requestLog = new RequestLog({ folders, dir, makeDir: () => makeFolders(dir, 0o700) });
   const buildEgress: BuildEgress = new Map();
-  const policyDeps = { ...state, driver, sandboxes, egress, buildEgress };
   proxy?.serve({
-    findPolicy: (guestId) => findProxyPolicy(policyDeps, guestId),
+    findPolicy: (guestId) =>
+      findProxyPolicy(
+        { records, isolateGuests, projects, driver, sandboxes, egress, buildEgress },
+        guestId,
+      ),
     onRequest(guestId, request) {
       const { info } = sandboxes.findRow(guestId) ?? {};
       if (info !== undefined) requestLog.add(info, request);

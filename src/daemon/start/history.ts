@@ -6,7 +6,6 @@ import { createHistoryService } from "../control/history/history-service.ts";
 import { HistoryRecorder, type HostUse } from "../control/history/recorder.ts";
 import { SandboxSampler } from "../control/history/sandbox-sampler.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
-import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -33,7 +32,8 @@ export function createHistory(
   { cpuCount, memoryBytes, meters }: HostLoad & HistoryHost,
   services: Pick<Services, "nodes" | "sandboxes">,
 ): { readonly service: HistoryService; readonly recorder: HistoryRecorder } {
-  const { config, clock, meter } = state;
+  const { config, log, clock, transport, members, meter, projects } = state;
+  const { nodes, sandboxes } = services;
   const measureHost = async (): Promise<HostUse> => {
     const [share, available = Infinity] = await Promise.all([
       meters?.busyShare(),
@@ -51,12 +51,22 @@ export function createHistory(
   };
   const sampler = new SandboxSampler({ driver: runtime.driver, clock });
   const recorder = new HistoryRecorder({
-    ...forModule(state, "history"),
+    log: log.child({ module: "history" }),
+    clock,
     history: new HistoryLog(meters?.files ?? NO_FILES, join(config.data_dir, "history")),
     sampler,
     listSandboxes: () => runtime.sandboxes.list(),
     measureHost,
   });
-  const service = createHistoryService({ ...state, ...services, recorder, sampler });
+  const service = createHistoryService({
+    clock,
+    transport,
+    members,
+    projects,
+    nodes,
+    sandboxes,
+    recorder,
+    sampler,
+  });
   return { service, recorder };
 }

@@ -52,15 +52,6 @@ import type { VolumeServer } from "../control/mounts/volume-server.ts";
 /** Period in which expired responses to idempotent requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
 
-/** Checksums of artifacts and the egress CA, which other programs download. */
-const createFileDeps = (
-  { config, bulk }: DaemonDeps,
-  store: Pick<ArtifactStore, "findDigest" | "packed">,
-) => ({
-  artifactSums: createArtifactSums({ store, sumFile: bulk.sumFile }),
-  egressCa: () => readEgressCa(config.ca_file),
-});
-
 type ListenerDeps = RelayDeps & {
   catalog: Catalog;
   nodes: Nodes;
@@ -93,8 +84,8 @@ export async function openListeners(
   core: ListenerDeps,
   opened: Closers,
 ): Promise<Listening> {
+  const { transport, members, catalog, catchUp, services, guests, health, awaitResponse } = core;
   const { config, log, clock, random, metrics, version } = deps;
-  const { catalog, services, guests, health, awaitResponse } = core;
   const closing = new AbortController();
   const auth = {
     get tokens() {
@@ -133,7 +124,10 @@ export async function openListeners(
     log: log.child({ module: "ui" }),
     signal: closing.signal,
   });
-  const idempotency = shareIdempotencyKeys(createIdempotencyStore(catalog, clock), core);
+  const idempotency = shareIdempotencyKeys(createIdempotencyStore(catalog, clock), {
+    transport,
+    members,
+  });
   opened.push(core.queues.every("idempotency-keys", SWEEP_MS, () => idempotency.sweep()));
   const app = createApp({
     services,
@@ -142,15 +136,16 @@ export async function openListeners(
     guests,
     tokenCipher: core.tokenCipher,
     relay,
-    retryIfBehind: createRetryIfBehind(core),
-    catchUp: core.catchUp,
+    retryIfBehind: createRetryIfBehind({ members, catchUp }),
+    catchUp,
     uploads: core.uploads,
     audit: core.audit,
     webhooks: core.webhooks,
     sandboxHistory: core.sandboxHistory,
     backups: core.backups,
     bucket: core.bucket,
-    ...createFileDeps(deps, core.store),
+    artifactSums: createArtifactSums({ store: core.store, sumFile: deps.bulk.sumFile }),
+    egressCa: () => readEgressCa(config.ca_file),
     metrics: metrics.registry,
     ui,
     auth,
@@ -203,7 +198,7 @@ export async function openListeners(
     },
   );
   opened.push(async () => memberListener.close());
-  core.transport.pipes?.accept((connection) => memberListener.accept(connection));
+  transport.pipes?.accept((connection) => memberListener.accept(connection));
   const listening = await listenWith(deps, { app, gateway, sockets }, opened);
   opened.push(() => {
     closing.abort();
@@ -218,11 +213,22 @@ async function listenWith(
   served: Pick<Parameters<typeof listen>[0], "app" | "gateway" | "sockets">,
   opened: Closers,
 ): Promise<Listening> {
+  const { app, gateway, sockets } = served;
   const { host, port } = config.listen;
   let certificate = await readCertificate(config);
   const socketPath = join(config.data_dir, SOCKET_NAME);
   await restartListener?.close();
-  const listening = await listen({ ...served, certificate, host, port, socketPath, log, clock });
+  const listening = await listen({
+    app,
+    gateway,
+    sockets,
+    certificate,
+    host,
+    port,
+    socketPath,
+    log,
+    clock,
+  });
   if (certificate !== undefined) {
     const endWatch = watchCertificate(config, { clock, log }, (next) =>
       listening.renew((certificate = next)),

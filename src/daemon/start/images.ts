@@ -12,7 +12,6 @@ import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../../images/rootfs-builder.ts";
 import { createImageSource } from "../../images/source/source.ts";
 import { createConversions } from "./conversions.ts";
-import { forModule } from "./deps.ts";
 import { sourceOptions } from "./secrets.ts";
 import type { BaseState } from "./state.ts";
 import { type Uploads, projectUploadName } from "../control/builds/uploads.ts";
@@ -63,7 +62,10 @@ export function createImages(
   state: BaseState,
   { builder, ...sourceDeps }: SourceDeps & { readonly builder: RootfsBuilder },
 ): Images {
-  const { config, clock, records, space, holderRpc, artifactLocks: files } = state;
+  const { config, log, clock, random, nodeId, catalog, records, facts, store, folders } = state;
+  const { nodes, isUp, isInTouch, space, pins, artifactHolds, artifactLocks: files } = state;
+  const { swarm, isInBucket, provenances, onDemand, imageDamage, holderRpc } = state;
+  const { source, scratchDir, dropScratch, planInjection } = sourceDeps;
   const isBuilding = (builder: Builder) =>
     isLedBy(
       records.get("leader", builder.template_id),
@@ -72,7 +74,17 @@ export function createImages(
     );
   const grace = new GraceTimes(clock, config.artifact_grace_ms);
   const cleanup = createCleanup({
-    ...forModule(state, "gc"),
+    log: log.child({ module: "gc" }),
+    clock,
+    catalog,
+    records,
+    facts,
+    store,
+    nodes,
+    isInTouch,
+    pins,
+    artifactHolds,
+    onDemand,
     confirmHolding: (nodeId, { artifact_id, digest }) =>
       holderRpc.holds(nodeId, artifact_id, digest),
     isBuilding,
@@ -84,7 +96,16 @@ export function createImages(
     space.reserve(Math.min(neededBytes(image), knownBytes), "build");
   const layers = createConversions(state, builder, reserveSpace);
   const artifacts = createArtifacts({
-    ...forModule(state, "artifacts"),
+    log: log.child({ module: "artifacts" }),
+    clock,
+    random,
+    catalog,
+    records,
+    facts,
+    store,
+    folders,
+    nodes,
+    provenances,
     cleanup,
     files,
     builder,
@@ -93,26 +114,45 @@ export function createImages(
     isBuilding,
     confirmBuilding: async (builder) =>
       isLedBy(
-        await state.records.read("leader", builder.template_id),
-        await state.records.read("session", builder.node_id),
+        await records.read("leader", builder.template_id),
+        await records.read("session", builder.node_id),
         builder,
       ),
-    isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
+    isHeldElsewhere: (artifact) =>
+      isHeldElsewhere({ clock, catalog, nodes, isInBucket }, nodeId, artifact),
   });
   // No job shows the waits of a pull for a start or a repair.
   const waiter = { pause: () => undefined, resume: () => Promise.resolve() };
   const origins = new ImageOrigins({
-    ...forModule(state, "images"),
-    ...sourceDeps,
+    log: log.child({ module: "images" }),
+    clock,
+    random,
+    records,
+    provenances,
+    source,
+    scratchDir,
+    dropScratch,
+    planInjection,
     artifacts,
     concurrency: config.concurrent_builds,
     withRoom: (work, signal) =>
       state.spaceWaits.run(work, { signal, waiter, limitMs: config.job_deadline_ms }),
   });
   const imageSupply = new ImageSupply({
-    ...forModule(state, "images"),
+    log: log.child({ module: "images" }),
+    clock,
+    nodeId,
+    catalog,
+    records,
+    facts,
+    store,
+    isUp,
+    swarm,
+    onDemand,
+    imageDamage,
     origins,
-    isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
+    isHeldElsewhere: (artifact) =>
+      isHeldElsewhere({ clock, catalog, nodes, isInBucket }, nodeId, artifact),
     isCached: async (digest) => (await state.chunkServices?.chunks.cachedShare(digest)) === 1,
   });
   return {

@@ -21,7 +21,6 @@ import { AutoDelete } from "../control/sandboxes/background/auto-delete.ts";
 import { HealthChecks } from "../control/sandboxes/background/health-checks.ts";
 import { GuestCommands } from "../control/sandboxes/guest-commands.ts";
 import { stopAll } from "../../system/work/work-queues.ts";
-import { forModule } from "./deps.ts";
 import { usableCores } from "../../system/processes/own-limits.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
@@ -37,37 +36,139 @@ interface LifecycleDeps {
 export type Lifecycle = ReturnType<typeof createLifecycle>;
 
 export function createLifecycle(state: State, runtime: Runtime, given: LifecycleDeps) {
-  const { sandboxes, leases, driver } = runtime;
+  const { imageSupply, projectSuspensions, log, clock, random, nodeId, queues } = state;
+  const { catalog, records, facts, hub, transport, members, nodes, isInTouch } = state;
+  const { readNodeCertificates, volumes, inventory, projects, quotas } = state;
+  const { sandboxes, replicas, sandboxRpc, volumeService, cleanupPlans } = runtime;
+  const { leases, diskHolders, driver, forwarder, egress, requestLog } = runtime;
+  const { templates, moves, refuseWhenDraining } = given;
   const { absentDeletions, wasDeleted } = given.durability;
-  const base = { ...forModule(state, "sandboxes"), ...runtime, ...given, wasDeleted };
-  const mountDeps = { ...base, ...forModule(state, "mounts") };
-  const packets = new PacketSwitch(base);
-  const networkMembers = new NetworkMembers({ ...base, packets });
+  const packets = new PacketSwitch({
+    clock,
+    nodeId,
+    queues,
+    catalog,
+    records,
+    hub,
+    transport,
+    members,
+    nodes,
+    sandboxes,
+    driver,
+    forwarder,
+  });
+  const networkMembers = new NetworkMembers({
+    clock,
+    nodeId,
+    queues,
+    catalog,
+    records,
+    hub,
+    transport,
+    members,
+    nodes,
+    isInTouch,
+    sandboxes,
+    sandboxRpc,
+    packets,
+  });
   // The one recursion: a start mounts a served volume, whose server may start a temporary guest.
   const open = (key: string, endServer?: () => Promise<void>) =>
-    openVolume({ ...base, starts }, key, endServer);
-  const volumeServer = new VolumeServer({ ...base, openVolume: open });
-  const servedMounts = new ServedMounts({ ...mountDeps, server: volumeServer });
-  const commands = new GuestCommands({ ...base, packets, servedMounts });
-  const createdVolumes = new CreatedVolumes(mountDeps);
+    openVolume({ random, nodes, diskHolders, templates, starts }, key, endServer);
+  const volumeServer = new VolumeServer({ clock, diskHolders, openVolume: open });
+  const servedMounts = new ServedMounts({
+    projectSuspensions,
+    log: log.child({ module: "mounts" }),
+    clock,
+    queues,
+    hub,
+    transport,
+    members,
+    nodes,
+    sandboxes,
+    volumeService,
+    driver,
+    server: volumeServer,
+  });
+  const commands = new GuestCommands({
+    readNodeCertificates,
+    sandboxes,
+    driver,
+    packets,
+    servedMounts,
+  });
+  const createdVolumes = new CreatedVolumes({ quotas, volumeService, cleanupPlans });
   const newGuestSubnet = driver.name === "qemu" ? state.config.guest_subnet : undefined;
   const starts: SandboxStarts = new SandboxStarts({
-    ...base,
-    sources: new StartSources({ ...base, newGuestSubnet }),
+    projectSuspensions,
+    log: log.child({ module: "sandboxes" }),
+    clock,
+    queues,
+    sandboxes,
+    sandboxRpc,
+    volumeService,
+    leases,
+    wasDeleted,
+    sources: new StartSources({
+      imageSupply,
+      nodeId,
+      catalog,
+      records,
+      facts,
+      projects,
+      replicas,
+      volumeService,
+      egress,
+      templates,
+      refuseWhenDraining,
+      newGuestSubnet,
+    }),
     createdVolumes,
-    copiedVolumes: new CopiedVolumes(mountDeps),
-    disks: new StartDisks(mountDeps),
+    copiedVolumes: new CopiedVolumes({ random, volumes, volumeService, cleanupPlans, driver }),
+    disks: new StartDisks({
+      log: log.child({ module: "mounts" }),
+      volumes,
+      sandboxes,
+      volumeService,
+      leases,
+      diskHolders,
+      moves,
+    }),
     servedMounts,
     networkMembers,
     packets,
     commands,
   });
-  const releasedContainers = new ReleasedContainers({ ...mountDeps, createdVolumes, starts });
-  const deps = { ...base, starts, releasedContainers, commands, packets };
-  const cleanup = new VolumeCleanup({ ...mountDeps, absentDeletions });
-  const healthChecks = new HealthChecks(deps);
+  const releasedContainers = new ReleasedContainers({
+    queues,
+    hub,
+    transport,
+    members,
+    volumes,
+    inventory,
+    quotas,
+    sandboxes,
+    sandboxRpc,
+    volumeService,
+    createdVolumes,
+    starts,
+  });
+  const cleanup = new VolumeCleanup({
+    random,
+    queues,
+    transport,
+    members,
+    sandboxes,
+    volumeService,
+    cleanupPlans,
+    absentDeletions,
+  });
+  const healthChecks = new HealthChecks({ clock, queues, hub, sandboxes, commands });
   const autoDelete = new AutoDelete({
-    ...base,
+    projectSuspensions,
+    clock,
+    queues,
+    hub,
     async awaitSuspensions({ status }) {
       await given.durability.awaitChanges();
       // Another node may have cut the client off, for a suspension that this node has yet to learn.
@@ -80,7 +181,14 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     },
   });
   const autoStarts = new AutoStarts({
-    ...deps,
+    projectSuspensions,
+    log: log.child({ module: "sandboxes" }),
+    clock,
+    queues,
+    sandboxes,
+    wasDeleted,
+    starts,
+    releasedContainers,
     concurrency: findConcurrency(usableCores()).autoStarts,
   });
   return {
@@ -88,8 +196,29 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     packets,
     networkMembers,
     volumeServer,
-    local: createSandboxService(deps),
-    guests: createGuests({ ...deps, healthChecks, autoDelete, openVolume: open }),
+    local: createSandboxService({
+      records,
+      sandboxes,
+      sandboxRpc,
+      cleanupPlans,
+      egress,
+      requestLog,
+      refuseWhenDraining,
+      starts,
+      releasedContainers,
+    }),
+    guests: createGuests({
+      clock,
+      sandboxes,
+      driver,
+      starts,
+      releasedContainers,
+      commands,
+      packets,
+      healthChecks,
+      autoDelete,
+      openVolume: open,
+    }),
     listUnresumed: autoStarts.listUnresumed,
     /** Starts the background work. Call this when the node can start sandboxes. */
     start(opened: Closers): void {

@@ -2,7 +2,6 @@
 import type { MovesDeps } from "../control/ownership/moves/deps.ts";
 import { Moves } from "../control/ownership/moves/moves.ts";
 import { listStranded, rescueSnapshot } from "../control/snapshots/snapshot-copies.ts";
-import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -11,19 +10,46 @@ export function createMoves(
   { sandboxes, replicas, driver, memory, transfers, diskHolders }: Runtime,
   scheduling: Pick<MovesDeps, "starts" | "fetchLoad" | "findVolumeNode">,
 ): Moves {
-  const { dirs } = state;
+  const { log, clock, random, catalog, records, store, content } = state;
+  const { transport, members, nodes, dirs, space, volumes, cluster } = state;
+  const { swarm, paceUpload, chunks, startLists, inventory, spaceRpc } = state;
+  const { receiver, collector, compress, files } = transfers;
+  const { starts, fetchLoad, findVolumeNode } = scheduling;
   return new Moves({
-    ...forModule(state, "moves"),
+    log: log.child({ module: "moves" }),
+    clock,
+    random,
+    catalog,
+    records,
+    store,
+    content,
+    transport,
+    members,
+    nodes,
+    space,
+    volumes,
+    cluster,
+    swarm,
+    paceUpload,
+    chunks,
+    startLists,
+    inventory,
     sandboxes,
     diskHolders,
     replicas,
     driver,
-    ...transfers,
+    receiver,
+    collector,
+    compress,
+    files,
     memory,
-    ...scheduling,
+    starts,
+    fetchLoad,
+    findVolumeNode,
     snapshots: {
-      listStranded: () => listStranded(state),
-      rescue: (id, signal) => rescueSnapshot(state, id, signal),
+      listStranded: () => listStranded({ clock, catalog, records, nodes, spaceRpc }),
+      rescue: (id, signal) =>
+        rescueSnapshot({ clock, catalog, records, nodes, spaceRpc }, id, signal),
     },
     sandboxesDir: dirs.sandboxes,
     volumesDir: dirs.volumes,

@@ -4,28 +4,35 @@ import { startImageForms } from "../control/chunks/image-forms.ts";
 import { startPackCollection } from "../control/chunks/pack-collection.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { stopAll } from "../../system/work/work-queues.ts";
-import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import { isWantedInPacks, listBusyDigests } from "../control/chunks/packed-choice.ts";
 
 /** Call this before the node converts or fetches an image. */
 export function enablePacks(state: State, driver: Pick<RuntimeDriver, "capabilities">): void {
-  if (driver.capabilities.onDemand) state.store.packed?.enable(isWantedInPacks(state));
+  const { records, onDemand } = state;
+  if (driver.capabilities.onDemand)
+    state.store.packed?.enable(isWantedInPacks({ records, onDemand }));
 }
 
 /** @returns the function that stops the work */
 export function startPackWork(state: State, sandboxes: Sandboxes): () => Promise<void> {
-  const { packed } = state.store;
+  const { log, clock, queues, catalog, records, store, meter, space, onDemand } = state;
+  const { packed } = store;
   if (packed === undefined) return () => Promise.resolve();
-  const deps = { ...forModule(state, "chunks"), packed };
   const trimCache = async () => state.chunkServices?.chunks.trimCache();
-  const queues = [
+  const started = [
     startImageForms({
-      ...deps,
-      isWanted: isWantedInPacks(state),
-      listBusy: () => listBusyDigests(state, sandboxes.list()),
+      log: log.child({ module: "chunks" }),
+      clock,
+      queues,
+      store,
+      meter,
+      space,
+      packed,
+      isWanted: isWantedInPacks({ records, onDemand }),
+      listBusy: () => listBusyDigests({ records, onDemand }, sandboxes.list()),
     }),
-    startPackCollection({ ...deps, trimCache }),
+    startPackCollection({ clock, queues, catalog, packed, trimCache }),
   ];
-  return () => stopAll(queues);
+  return () => stopAll(started);
 }

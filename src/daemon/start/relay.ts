@@ -22,15 +22,16 @@ export type RelayDeps = LocateDeps & {
 };
 
 export function createRelay(deps: RelayDeps): SandboxRelay {
-  const { nodes } = deps;
+  const { nodes, sandboxes, sandboxRpc, clock, liveness } = deps;
   return {
-    gate: deps.sandboxes.gate,
+    gate: sandboxes.gate,
     async findNode(sandboxId) {
       // Nearly every request is for a sandbox of this node that has no duplicate.
       const known = deps.inventory.findSandboxes(sandboxId);
       if (known.length === 1 && known[0]?.node_id === nodes.self) return undefined;
       try {
-        const locate = () => locateOnBusyNodes(deps, sandboxId);
+        const locate = () =>
+          locateOnBusyNodes({ nodes, sandboxes, sandboxRpc, clock, liveness }, sandboxId);
         const nodeId = await deps.durability.lostSandboxes.findNode(sandboxId, locate);
         return nodeId === nodes.self ? undefined : nodeId;
       } catch (error) {
@@ -43,7 +44,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
       return (kind === "sandbox" ? findSandbox : findVolume)(reference) !== undefined;
     },
     findOwner: (sandboxId) => deps.inventory.findSandboxes(sandboxId)[0],
-    findSigner: async (signed) => deps.sandboxRpc?.findSigner(signed),
+    findSigner: async (signed) => sandboxRpc?.findSigner(signed),
     async findVolumeNode(name) {
       const nodeId = await deps.durability.lostVolumes.findNode(deps.volumeService, name);
       if (nodeId === undefined || nodes.get(nodeId)?.healthy !== false) return nodeId;

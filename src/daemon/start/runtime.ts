@@ -32,7 +32,6 @@ import { ThreadForwarder } from "../packets/thread-forwarder.ts";
 import { ThreadProxy } from "../proxy/proxy.ts";
 import { readLayerManifest } from "../../runtime/disk/layer-file.ts";
 import { enablePacks } from "./packed-images.ts";
-import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
 import {
   VM_MARK,
@@ -140,9 +139,10 @@ function createMemoryAdmission(
 }
 
 export async function openRuntime(state: HostState, opened: Closers): Promise<Runtime> {
-  const { config, log, clock, random, bulk } = state;
+  const { config, log, clock, random, bulk, queues, catalog } = state;
+  const { readManifest, hashChunks } = bulk;
   const { sandboxes: sandboxesDir, templates: templatesDir } = state.dirs;
-  const nodeNetwork = new NodeNetworkWatcher(state);
+  const nodeNetwork = new NodeNetworkWatcher({ config, clock, queues, catalog });
   opened.push(async () => nodeNetwork.stop());
   await nodeNetwork.start();
   log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
@@ -158,10 +158,12 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
   opened.push(() => proxy.close());
   const forwarder = new ThreadForwarder({ clock, random, log });
   opened.push(() => forwarder.close());
+  const { hasSnapshotsBy, last } = traces(state);
   const made = await createDriver({
     proxy,
     nodeNetwork,
-    ...traces(state),
+    hasSnapshotsBy,
+    last,
     requested: config.driver,
     execDriver: config.exec_driver,
     guestDir: config.guest_dir,
@@ -180,32 +182,47 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
     clock,
     random,
     log: log.child({ module: "runtime" }),
-    readManifest: bulk.readManifest,
+    readManifest,
     layeredDisks: state.layeredDisks,
     content: state.content,
     locks: state.locks,
-    queues: state.queues,
+    queues,
     workers: { count: config.vm_workers },
     keepsCaches: config.keep_guest_caches,
     makeFileSystem: volumeFileSystem.make,
     ...(state.chunkServices && { disks: state.chunkServices.disks }),
   });
-  opened.push(() => made.driver.close({ keepSandboxes: true }));
-  enablePacks(state, made.driver);
-  const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
+  const { driver, detail, failure, kvmProblem, diagnoseKvm, watchTrials } = made;
+  opened.push(() => driver.close({ keepSandboxes: true }));
+  enablePacks(state, driver);
+  const foreignSandboxes = createForeignSandboxes({ own: driver.name, sandboxesDir, clock });
   const search = {
     folders: [sandboxesDir, templatesDir, state.dirs.builds, state.dirs.work],
     mark: VM_MARK,
   };
   const shortagePath = join(config.data_dir, "memory-shortage");
   const memoryBrake =
-    made.driver.name === "qemu" ? new ThreadBrake({ search, shortagePath }, log) : undefined;
+    driver.name === "qemu" ? new ThreadBrake({ search, shortagePath }, log) : undefined;
   opened.push(async () => memoryBrake?.close());
-  const memory = { availableMemory, memoryBrake };
-  const own = { foreignSandboxes, proxy, forwarder, nodeIp: ownAddress(), ...memory };
-  const reading = { ...bulk, readRecorded: (path: string) => readLayerManifest(bulk, path) };
-  const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
-  return createRuntime(state, { ...made, ...own, ...moving });
+  const nodeIp = ownAddress();
+  const readRecorded = (path: string) => readLayerManifest(bulk, path);
+  const checkpointFiles = createCheckpointFiles({ readManifest, hashChunks, readRecorded });
+  return createRuntime(state, {
+    driver,
+    detail,
+    failure,
+    kvmProblem,
+    diagnoseKvm,
+    watchTrials,
+    foreignSandboxes,
+    proxy,
+    forwarder,
+    nodeIp,
+    availableMemory,
+    memoryBrake,
+    checkpointFiles,
+    compress: zlibCompressor,
+  });
 }
 
 /** Finds what earlier runs recorded about this host's driver. */
@@ -219,10 +236,14 @@ function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
   };
   if (last === undefined) return { hasSnapshotsBy };
   const { guest_image_version, agent_version, kernel_version, versions_extra: extra } = last;
-  const support = last.guest_support && {
-    guest_support: withoutFields(last.guest_support, "waits_for_kvm"),
+  const guest_support = last.guest_support && withoutFields(last.guest_support, "waits_for_kvm");
+  const versions = {
+    guest_image_version,
+    agent_version,
+    kernel_version,
+    extra,
+    ...(guest_support && { guest_support }),
   };
-  const versions = { guest_image_version, agent_version, kernel_version, extra, ...support };
   return { hasSnapshotsBy, last: { driver: last.driver, versions } };
 }
 
@@ -236,18 +257,45 @@ export async function createRuntime(
     ...driverDeps
   }: DriverDeps & { readonly foreignSandboxes?: ForeignSandboxes },
 ): Promise<Runtime> {
+  const { imageSupply, projectSuspensions, jobLog, config, log, clock, random, metrics } = state;
+  const { tracer, nodeId, queues, catalog, records, facts, hub, store, folders } = state;
+  const { transport, members, nodes, isUp, isolateGuests, readNodeCertificates, dirs } = state;
+  const { space, spaceWaits, volumes, mounts, swarm, chunks, startLists, isInBucket } = state;
+  const { provenances, inventory, onDemand, projects, quotas } = state;
   const { driver, nodeIp } = driverDeps;
-  const { config, metrics, catalog, dirs, mounts } = state;
-  const refDeps = { ...forModule(state, "refs"), nodeIp };
-  const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
+  const refs = await openRuntimeRefs(
+    { log: log.child({ module: "refs" }), clock, catalog, records, facts, nodeIp },
+    state.takeReadRefs?.(),
+  );
   const memory = createMemoryAdmission(state, () => sandboxes.reclaimer, availableMemory);
-  const cleanupPlans = new CleanupPlans(forModule(state, "mounts"));
+  const cleanupPlans = new CleanupPlans({
+    log: log.child({ module: "mounts" }),
+    random,
+    catalog,
+    inventory,
+  });
   const sandboxes: Sandboxes = new Sandboxes({
-    ...forModule(state, "sandboxes"),
-    ended: new EndedSandboxes({ ...state, dir: dirs.ended }),
+    imageSupply,
+    projectSuspensions,
+    log: log.child({ module: "sandboxes" }),
+    clock,
+    random,
+    tracer,
+    nodeId,
+    queues,
+    catalog,
+    hub,
+    isolateGuests,
+    readNodeCertificates,
+    space,
+    volumes,
+    startLists,
+    projects,
+    quotas,
+    ended: new EndedSandboxes({ log, clock, catalog, folders, dir: dirs.ended }),
     refs,
     driver,
-    ...(foreignSandboxes === undefined ? {} : { foreignSandboxes }),
+    foreignSandboxes,
     memory,
     memoryBrake,
     cleanupPlans,
@@ -261,9 +309,39 @@ export async function createRuntime(
   });
   const transfers = createTransfers(state, driverDeps, (id) => replicas.snapshot(id));
   const replicas: ReplicasWorker = new ReplicasWorker({
-    ...forModule(state, "replicas"),
+    projectSuspensions,
+    jobLog,
+    log: log.child({ module: "replicas" }),
+    clock,
+    tracer,
+    queues,
+    catalog,
+    records,
+    facts,
+    store,
+    folders,
+    isolateGuests,
+    readNodeCertificates,
+    space,
+    spaceWaits,
+    swarm,
+    chunks,
+    startLists,
+    onDemand,
+    projects,
     sharedBoots: new SharedBoots({
-      ...state,
+      clock,
+      random,
+      catalog,
+      records,
+      facts,
+      store,
+      folders,
+      transport,
+      members,
+      nodes,
+      isolateGuests,
+      provenances,
       files: state.artifactLocks,
       driver,
       findReplica: (id) => replicas.made(id),
@@ -273,7 +351,8 @@ export async function createRuntime(
     nodeIp,
     templatesDir: dirs.templates,
     concurrency: config.concurrent_boots,
-    isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
+    isHeldElsewhere: (artifact) =>
+      isHeldElsewhere({ clock, catalog, nodes, isInBucket }, nodeId, artifact),
     inUse: (templateId, generation) =>
       // When the folders have moved or the record is unreadable, sandboxes may use it unseen.
       mounts.changed() !== undefined ||
@@ -283,29 +362,48 @@ export async function createRuntime(
         : sandboxes.runsOn(templateId, generation)),
   });
   const clusterRefs = createClusterRefs({
-    ...state,
+    catalog,
+    transport,
+    members,
+    nodes,
+    isUp,
     refs,
     assertReplica: (id) => assertReplica(state, id),
   });
   const sandboxRpc = createSandboxRpc({
-    ...state,
+    clock,
+    records,
+    transport,
+    members,
+    nodes,
+    inventory,
     sandboxes,
     ownVolumes: (key, user) => volumeService.own(key, user),
   });
-  const leases = new GuestLeases({ ...state, sandboxes });
-  const diskHolders = new DiskHolders({ ...state, sandboxes, leases });
+  const leases = new GuestLeases({ projectSuspensions, clock, queues, hub, sandboxes });
+  const diskHolders = new DiskHolders({ volumes, sandboxes, leases });
   const volumeService = createVolumeService({
-    ...state,
+    nodeId,
+    space,
+    volumes,
+    inventory,
+    quotas,
     diskHolders,
     sandboxes,
     driver,
-    others: () => state.members.others(),
+    others: () => members.others(),
     fetchVolumes: (nodeId, key, user) => sandboxRpc.volumes(nodeId, key, user),
     fetchSandboxes: (nodeId, key) => sandboxRpc.listNeeding(nodeId, key),
-    publishesNeeds: (nodeId) => !isTooOld(state.nodes.get(nodeId) ?? {}),
+    publishesNeeds: (nodeId) => !isTooOld(nodes.get(nodeId) ?? {}),
     claimName: (key, create, signal) => sandboxRpc.claimVolume(key, create, { signal }),
   });
-  const compatScan = new CompatScanWorker(forModule(state, "compat"));
+  const compatScan = new CompatScanWorker({
+    log: log.child({ module: "compat" }),
+    clock,
+    queues,
+    catalog,
+    facts,
+  });
   return {
     ...driverDeps,
     ...createEgress(state, driver, sandboxes, driverDeps.proxy),
@@ -331,9 +429,25 @@ export function createSnapshotWork(
   { cleanup, files }: Pick<Work, "cleanup" | "files">,
   starts: SandboxStarts,
 ): SnapshotsWorker {
-  const { dirs } = state;
+  const { jobLog, log, clock, random, bulk, queues, catalog, records, facts } = state;
+  const { store, folders, nodes, dirs, space, swarm, provenances, templateQuota } = state;
   return new SnapshotsWorker({
-    ...forModule(state, "snapshots"),
+    jobLog,
+    log: log.child({ module: "snapshots" }),
+    clock,
+    random,
+    bulk,
+    queues,
+    catalog,
+    records,
+    facts,
+    store,
+    folders,
+    nodes,
+    space,
+    swarm,
+    provenances,
+    templateQuota,
     starts,
     driver,
     sandboxes,

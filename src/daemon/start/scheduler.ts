@@ -21,7 +21,6 @@ import { createReadContents, type ReadContents } from "../control/scheduler/node
 import { createSchedulerRpc, type SchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
 import { isEarlierAgent } from "../../runtime/guest/guest-agent.ts";
-import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -50,42 +49,86 @@ export function createScheduling(
   runtime: Runtime,
   given: SchedulingDeps,
 ): Scheduling {
-  const { clock, tracer, nodes, members, liveness } = state;
-  const { admitted, moves, host, refuseWhenDraining, leaving } = given;
-  const deps = { ...state, ...given, volumeService: runtime.volumeService };
+  const { log, clock, random, tracer, nodeId, catalog, records, transport } = state;
+  const { members, liveness, nodes, catchUp, formation, inventory, projects } = state;
+  const { admitted, moves, durability, templates, host, leaving, refuseWhenDraining } = given;
+  const { volumeService } = runtime;
   const { service: local, awaitResponse } = traceSandboxes(tracer, given.local, runtime.sandboxes);
   const starts = new LocalStarts({
     local,
-    volumes: runtime.volumeService,
+    volumes: volumeService,
     admitted,
     sandboxes: runtime.sandboxes,
     memory: runtime.memory,
     host,
   });
   const rpc = createSchedulerRpc({
-    ...state,
+    clock,
+    random,
+    tracer,
+    transport,
+    members,
+    catchUp,
     starts,
     onNodeLost: (wanted, listener) =>
       nodes.onChange((changed) => {
         if (!members.has(wanted) || (changed === wanted && !liveness.isUp(wanted))) listener();
       }),
   });
-  const candidates = new Candidates(state);
+  const candidates = new Candidates({ clock, catalog, members, liveness });
+  const lookups = createStartLookups({
+    nodeId,
+    catalog,
+    records,
+    templates,
+    volumeService,
+    durability,
+  });
   const scheduler = new Scheduler({
-    ...forModule(state, "scheduler"),
+    log: log.child({ module: "scheduler" }),
+    random,
+    nodeId,
+    projects,
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn: (target, request, context, options) => rpc.start(target, request, context, options),
-    listMembers: () => state.nodes.all(),
-    ...createStartLookups(deps),
+    listMembers: () => nodes.all(),
+    findVolumeNode: lookups.findVolumeNode,
+    findTemplate: lookups.findTemplate,
+    readRequest: lookups.readRequest,
+    assertUsable: lookups.assertUsable,
+    locateVolume: lookups.locateVolume,
     refuseWhenDraining,
   });
-  const sandboxes = createPlacedSandboxes({ ...deps, local, starts, scheduler, isEarlierAgent });
-  const volumes = createPlacedVolumes({ ...deps, createOn: rpc.createVolume });
+  const sandboxes = createPlacedSandboxes({
+    records,
+    nodes,
+    admitted,
+    moves,
+    durability,
+    local,
+    starts,
+    scheduler,
+    isEarlierAgent,
+  });
+  const volumes = createPlacedVolumes({
+    records,
+    nodes,
+    formation,
+    moves,
+    durability,
+    refuseWhenDraining,
+    volumeService,
+    createOn: rpc.createVolume,
+  });
   const { listLocal } = local;
   const contents = createReadContents({
-    ...state,
-    countHandovers: () => countHandovers(state, nodes),
+    catalog,
+    transport,
+    members,
+    nodes,
+    inventory,
+    countHandovers: () => countHandovers({ catalog, records }, nodes),
     listLocal,
     starts: admitted,
     evacuation: moves.evacuation,

@@ -96,10 +96,15 @@ export async function serve(
   const begin = async (running: Config) => {
     metrics = createMetrics(version, process.version);
     metrics.watchLog(() => output.lostLines());
-    const own = { version, log, clock, random, bulk, tracer, departure };
     const debug = { loaded, environment: env, recentLog: recent.lines };
     return startDaemon({
-      ...own,
+      version,
+      log,
+      clock,
+      random,
+      bulk,
+      tracer,
+      departure,
       debug,
       config: running,
       metrics,

@@ -49,7 +49,6 @@ import { checkReference } from "../../images/source/source.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
-import { forModule } from "./deps.ts";
 import { createDurability } from "./durability.ts";
 import { createHistory, type HistoryHost } from "./history.ts";
 import { createLifecycle, type Lifecycle } from "./lifecycle.ts";
@@ -89,8 +88,9 @@ export interface Control {
   readonly awaitResponse: Scheduling["awaitResponse"];
 }
 
-/** Actions on the daemon as a whole that services may trigger. */
-interface DaemonActions extends HostLoad, HistoryHost {
+/** What the services need of the daemon as a whole. */
+interface ControlDeps extends HostLoad, HistoryHost {
+  readonly diskRpc: DiskRpc;
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   readonly publishNode: () => Promise<unknown>;
@@ -99,29 +99,52 @@ interface DaemonActions extends HostLoad, HistoryHost {
 }
 
 export function createControl(
-  state: State & { readonly diskRpc: DiskRpc },
+  state: State,
   runtime: Runtime,
   work: Work,
-  { isDraining, restart, publishNode, bucket, sharedPort, ...host }: DaemonActions,
+  { diskRpc, isDraining, restart, publishNode, bucket, sharedPort, ...host }: ControlDeps,
 ): Control {
+  const { imageSupply, projectSuspensions, jobLog, config, log, clock, random } = state;
+  const { metrics, nodeId, queues, catalog, records, store, transport } = state;
+  const { members, nodes, leaderships, isUp, catchUp, isolateGuests, dirs } = state;
+  const { mounts, cluster, provenances, packageLists, membership, formation } = state;
+  const { inventory, jobRpc, spaceRpc, accessTokens, projects, templateQuota } = state;
   const { artifacts, builds, cleanup, files, inspectImage } = work;
-  const { config, clock, metrics, records, cluster, membership, nodes, members } = state;
   const { sandboxes, sandboxRpc, replicas, refs, clusterRefs } = runtime;
   const policy = imagePolicy(config);
-  const outOfTouch = () => whyOutOfTouch(state);
+  const outOfTouch = () => whyOutOfTouch({ mounts, cluster });
   const admitUnauthenticated = () => admitsUnauthenticated(members.config());
   const connect = (key: string, options?: { isAnonymous: boolean }) =>
     membership.connect(key, admitUnauthenticated, sharedPort, options);
   const collection = createCollection({
-    ...state,
+    clock,
+    catalog,
+    records,
+    nodes,
+    diskRpc,
     cleanup,
     clusterRefs,
     whyOutOfTouch: outOfTouch,
   });
-  const compat = createCompat({ ...state, scanner: runtime.compatScan, publishNode });
+  const compat = createCompat({
+    clock,
+    catalog,
+    records,
+    transport,
+    members,
+    nodes,
+    scanner: runtime.compatScan,
+    publishNode,
+  });
   // Each renewal of an outdated snapshot is a redo such as an operator would request.
   const resnapshot: ResnapshotWorker = new ResnapshotWorker({
-    ...forModule(state, "resnapshot"),
+    projectSuspensions,
+    log: log.child({ module: "resnapshot" }),
+    clock,
+    queues,
+    catalog,
+    records,
+    nodes,
     redo: (templateId, nodeId, request_id) =>
       services.templates.redo(
         templateId,
@@ -138,16 +161,30 @@ export function createControl(
     }
   };
   const templates = createTemplateReads({
-    ...state,
+    imageSupply,
+    random,
+    catalog,
+    store,
+    nodes,
+    isolateGuests,
     driver,
     guestNetwork: guestNetworkMode(config),
   });
   const { filterId, findSortable } = templates;
   const settled = (id: string) =>
     Promise.all([builds.queue.running(id), snapshotWork.queue.running(id)]).then(() => undefined);
-  const cancelJob = createCancelJob({ ...state, settled });
+  const cancelJob = createCancelJob({ clock, catalog, records, settled });
   const deletions = createDeletions({
-    ...forModule(state, "deletions"),
+    log: log.child({ module: "deletions" }),
+    clock,
+    random,
+    catalog,
+    records,
+    nodes,
+    leaderships,
+    isUp,
+    catchUp,
+    inventory,
     clusterRefs,
     replicas,
     templates,
@@ -155,31 +192,48 @@ export function createControl(
     cancelJob,
   });
   const retention = createRetention({
-    ...forModule(state, "retention"),
+    isUp,
+    inventory,
+    projectSuspensions,
+    log: log.child({ module: "retention" }),
+    clock,
+    catalog,
+    records,
+    nodes,
     origins: work.origins,
     deletions,
     whyOutOfTouch: outOfTouch,
-    clockWarning: () => clockWarning(state),
+    clockWarning: () => clockWarning({ cluster }),
   });
   const nodeService = createNodeService(nodes);
   const jobs = createJobService({
-    ...state,
+    jobLog,
+    nodeId,
+    catalog,
+    isolateGuests,
+    jobRpc,
     cancelJob,
     nodeService,
     filterId,
     findSortable,
     driver,
   });
-  /** What the services that write jobs need. */
-  const jobDeps = {
-    ...state,
+  const jobDeadlineMs = config.job_deadline_ms;
+  const templateService = createTemplateService({
+    imageSupply,
+    jobLog,
+    clock,
+    random,
+    catalog,
+    records,
+    store,
+    nodes,
+    catchUp,
+    templateQuota,
     jobs,
     deletions,
-    jobDeadlineMs: config.job_deadline_ms,
+    jobDeadlineMs,
     refuseWhenDraining,
-  };
-  const templateService = createTemplateService({
-    ...jobDeps,
     templates,
     builds,
     collection,
@@ -194,26 +248,44 @@ export function createControl(
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
     onResolveEnd: (milliseconds) => metrics.resolveEnded(milliseconds),
   });
-  const admitted = new AdmittedWork({ ...state, refuseWhenDraining });
+  const admitted = new AdmittedWork({ nodeId, members, refuseWhenDraining });
   const moves: Moves = createMoves(state, runtime, {
     starts: admitted,
     fetchLoad: (nodeId, templateId) => scheduling.fetchLoad(nodeId, templateId),
-    findVolumeNode: (key) => durability.lostVolumes.findNode(volumeService, key, state.nodeId),
+    findVolumeNode: (key) => durability.lostVolumes.findNode(volumeService, key, nodeId),
   });
   const durability = createDurability(state, runtime, moves, bucket);
-  const startDeps = { templates: templateService, moves, durability, refuseWhenDraining };
-  const lifecycle = createLifecycle(state, runtime, startDeps);
+  const lifecycle = createLifecycle(state, runtime, {
+    templates: templateService,
+    moves,
+    durability,
+    refuseWhenDraining,
+  });
   const { networkMembers } = lifecycle;
   const snapshotWork: SnapshotsWorker = createSnapshotWork(state, runtime, work, lifecycle.starts);
   const scheduling = createScheduling(state, runtime, {
-    ...startDeps,
+    templates: templateService,
+    moves,
+    durability,
+    refuseWhenDraining,
     local: lifecycle.local,
     admitted,
     host,
     leaving: () => leaving.status(),
   });
   const environments = new Environments({
-    ...forModule(state, "networks"),
+    log: log.child({ module: "networks" }),
+    clock,
+    random,
+    nodeId,
+    queues,
+    catalog,
+    records,
+    transport,
+    members,
+    nodes,
+    isUp,
+    inventory,
     networkMembers,
     sandboxes,
     sandboxRpc,
@@ -229,42 +301,81 @@ export function createControl(
     nodes: nodeService,
     sandboxes: scheduling.sandboxes,
   });
-  const { removalQueues, ...removalWork } = createRemovalWork(state, runtime, work, {
+  const removalWork = createRemovalWork(state, runtime, work, {
     bucket,
     restart,
   });
+  const { removals, clusterFile, withMembershipLock, nodeLosses, removalQueues } = removalWork;
   const { membershipActions, ...clusterService } = createClusterService({
-    ...forModule(state, "cluster"),
-    ...removalWork,
+    log: log.child({ module: "cluster" }),
+    clock,
+    random,
+    nodeId,
+    catalog,
+    records,
+    cluster,
+    formation,
+    removals,
+    clusterFile,
+    withMembershipLock,
+    nodeLosses,
     connect,
     restart,
-    view: () => clusterView({ ...state, coverage: state.coverage.read }),
+    view: () =>
+      clusterView({ clock, catalog, nodes, cluster, formation, coverage: state.coverage.read }),
     contents: scheduling.contents,
     evacuate: (id) => moves.evacuate(id),
     catalogId: membership.catalogId,
     renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
   });
   const leaving: Leaving = new Leaving({
-    ...forModule(state, "cluster"),
+    log: log.child({ module: "cluster" }),
+    clock,
+    queues,
+    catalog,
+    records,
+    transport,
+    members,
+    nodes,
+    catchUp,
+    cluster,
+    inventory,
     service: clusterService,
     evacuate: (continues) => moves.evacuateSelf(continues),
-    listSnapshots: () => listStranded(state),
+    listSnapshots: () => listStranded({ clock, catalog, records, nodes, spaceRpc }),
     refuseWhenDraining,
   });
   const services: Services = {
-    nodeId: state.nodeId,
+    nodeId,
     templates: templateService,
-    tags: createTagService({ ...state, templates }),
+    tags: createTagService({ clock, random, catalog, records, templates }),
     jobs,
     artifacts: createArtifactService({
-      ...state,
+      imageSupply,
+      catalog,
+      store,
+      nodes,
+      provenances,
+      packageLists,
       collection,
       cleanup,
       swarms: () => cluster.swarm.views(),
     }),
     bundles: createBundleService(state, runtime, { files, templates, refuseWhenDraining }),
     snapshots: createSnapshotService({
-      ...jobDeps,
+      jobLog,
+      clock,
+      random,
+      catalog,
+      records,
+      nodes,
+      isUp,
+      inventory,
+      spaceRpc,
+      jobs,
+      deletions,
+      jobDeadlineMs,
+      refuseWhenDraining,
       sandboxes,
       sandboxRpc,
       filterId,
@@ -272,12 +383,23 @@ export function createControl(
     }),
     sandboxes: scheduling.sandboxes,
     volumes: scheduling.volumes,
-    networks: createNetworkService({ ...state, sandboxRpc, networkMembers, environments }),
+    networks: createNetworkService({
+      clock,
+      random,
+      records,
+      sandboxRpc,
+      networkMembers,
+      environments,
+    }),
     secrets: createSecretService({
-      ...state,
+      clock,
+      random,
+      records,
       secretKeys: runtime.secretKeys,
       secretUsers: new SecretUserFinder({
-        ...state,
+        nodeId,
+        transport,
+        members,
         egress: runtime.egress,
         listLocal: () => sandboxes.list(),
         findEgress: (id) => sandboxes.findRow(id)?.spec?.egress,
@@ -286,21 +408,35 @@ export function createControl(
     }),
     refs: createRefService({ refs, clusterRefs, templates }),
     compat: createCompatService({ compat, resnapshot, templates }),
-    retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
+    retention: {
+      apply: ({ dryRun, policy }, { actor }) => retention.apply({ dryRun, policy, actor }),
+    },
     pruning: createPruningService({
-      ...state,
+      projectSuspensions,
+      records,
+      nodes,
+      isUp,
+      catchUp,
+      diskRpc,
       cleanup,
       templates: templateService,
       graceMs: config.artifact_grace_ms,
     }),
-    storage: createStorageView(state),
+    storage: createStorageView({ clock, nodes, diskRpc }),
     nodes: nodeService,
     cluster: { ...clusterService, moveAndLeave: ({ timeout_s }) => leaving.run(timeout_s) },
-    accessTokens: state.accessTokens,
+    accessTokens,
     projects: {
-      ...state.projects,
+      ...projects,
       ...createSuspensionService({
-        ...state,
+        clock,
+        nodeId,
+        records,
+        transport,
+        members,
+        isUp,
+        catchUp,
+        projects,
         listUnsettled: sandboxes.suspension.listUnsettled,
         isBuilding: builds.isBuilding,
       }),
@@ -313,22 +449,22 @@ export function createControl(
     status: {
       overview: () =>
         createOverview({
-          now: state.clock.now(),
+          now: clock.now(),
           services,
           builds: templates.builds(),
           jobs: [...records.list("job")],
-          sandboxes: members
-            .nodes()
-            .reduce((sum, id) => sum + state.inventory.countSandboxes(id), 0),
+          sandboxes: members.nodes().reduce((sum, id) => sum + inventory.countSandboxes(id), 0),
           getJob: (id) => records.get("job", id),
           rootfsOnly: config.driver === "rootfs",
         }),
-      queues: () => state.queues.status(),
+      queues: () => queues.status(),
       checkKeys: () => runtime.secretKeys.check(),
-      checkSharing: () => sharingFindings(state, templates),
-      ...(runtime.driver.name === "qemu" && {
+      checkSharing: () => sharingFindings({ clock, records }, templates),
+      ...(driver.name === "qemu" && {
         checkPrograms: createProgramCheck({
-          ...state,
+          config,
+          dirs,
+          accessTokens,
           isTemporary: (id) => services.sandboxes.listLocal(id)[0]?.purpose !== undefined,
         }),
       }),

@@ -94,7 +94,7 @@ import { assertKnownFormats } from "./formats.ts";
 import { followCertificates } from "../../system/certificates.ts";
 import { isolatesGuests, markNewDataFolder } from "../host/guest-network.ts";
 import { migrateDataFolder } from "../../migrations/data-folder.ts";
-import { forModule, type DaemonDeps } from "./deps.ts";
+import type { DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 import { createCatchUp } from "../control/records/catch-up.ts";
 import { listOwnRecords } from "../control/cluster/own-records.ts";
@@ -185,11 +185,7 @@ export interface BaseState extends DaemonDeps, AllNodeDeps, DiskState, ClusterSt
   readonly takeReadRefs?: RefsAhead["take"];
 }
 
-/**
- * Everything that is open before guests, builds and services start. The composition root spreads it
- * into the dependencies of each module, so a module gets every field that it declares under one of
- * these names, also an optional one.
- */
+/** Everything that is open before guests, builds and services start. */
 export interface State extends BaseState {
   readonly imageSupply: ImageSupply;
 }
@@ -254,13 +250,14 @@ export async function openState(
   opened: Closers,
 ): Promise<Omit<HostState, "imageSupply">> {
   const { config, log, clock, random, bulk } = deps;
+  const { readManifest, hashChunks } = bulk;
   const dataDir = config.data_dir;
   await assertKnownFormats(dataDir);
   await markNewDataFolder(dataDir);
   const dirs = await makeDirectories(dataDir);
   await makePrivate(dataDir, [...DIRECTORIES, ...LATER_ENTRIES], log);
   const mounts = watchMounts(dataDir, DIRECTORIES, log);
-  const spareSpace = new SpareSpace(dirs.catalog, deps);
+  const spareSpace = new SpareSpace(dirs.catalog, { log, clock });
   // Opening the catalog writes, and without a daemon nothing can be deleted.
   await spareSpace.release();
   const readAhead = readRefsAhead(log);
@@ -289,7 +286,7 @@ export async function openState(
     dir: dirs.artifacts,
     workDir: dirs.work,
     log,
-    readManifest: bulk.readManifest,
+    readManifest,
     async whyKept(digest) {
       mounts.assertSame();
       await pins.refresh();
@@ -317,8 +314,16 @@ export async function openState(
   const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
   const content = await new FileContentStore(dataDir, log).load();
   const locks = new NodeLocks();
-  const macs = new LayerMacs(dataDir, { ...bulk, content, clock, random, log });
-  const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, macs, locks, random });
+  const macs = new LayerMacs(dataDir, { readManifest, content, clock, random, log });
+  const layeredDisks = new LayeredDisks({
+    readManifest,
+    hashChunks,
+    listExtents,
+    content,
+    macs,
+    locks,
+    random,
+  });
   const images = createVolumeImages(layeredDisks, volumeFileSystem);
   const getCopyHooks = () => getUpperLayers().durability.volumeHooks;
   const volumes = new Volumes({ folders, images, dirs, clock, log, getCopyHooks });
@@ -330,16 +335,31 @@ export async function openState(
     random,
     log: log.child({ module: "lanes" }),
   });
-  const disk = { store, folders, meter, volumes, pins, mounts, preexisting };
   const chunkFiles = await openChunkFiles(deps, packs, opened);
   const bucket =
     config.bucket_url === ""
       ? undefined
       : (await import("./bucket-files.ts")).openBucket(deps, opened);
-  const own = { dirs, catalog, membership, chunkFiles, bucket, content, ...disk };
   const state: BaseState = createState(
     deps,
-    { ...own, compress: zlibCompressor, dataChannels, getUpperLayers },
+    {
+      dirs,
+      catalog,
+      membership,
+      chunkFiles,
+      bucket,
+      content,
+      store,
+      folders,
+      meter,
+      volumes,
+      pins,
+      mounts,
+      preexisting,
+      compress: zlibCompressor,
+      dataChannels,
+      getUpperLayers,
+    },
     opened,
   );
   opened.push(await macs.start(state.queues));
@@ -417,6 +437,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     departure: deps.departure ?? { hasLeft: false },
   });
   const records = withJobTraces(formation.guard(createRecords(catalog, registers)), deps.tracer);
+  const catchUp = createCatchUp(cluster, clock);
   const node: DaemonDeps & AllNodeDeps = {
     ...deps,
     nodeId: config.node_id,
@@ -436,13 +457,17 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     leaderships: createLeaderships(elections, clock, log),
     isUp: (nodeId) => liveness.isUp(nodeId),
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
-    catchUp: createCatchUp(cluster, clock),
+    catchUp,
     isolateGuests: isolatesGuests(config),
     readNodeCertificates: followCertificates(config.ca_file),
   };
-  const jobRpc = createJobRpc(node);
-  const holderRpc = createHolderRpc(node);
-  const provenanceServices = createProvenanceServices(node, { membership, cluster, holderRpc });
+  const jobRpc = createJobRpc({ transport, members });
+  const holderRpc = createHolderRpc({ transport, members });
+  const { provenances, packageLists, swarm } = createProvenanceServices(node, {
+    membership,
+    cluster,
+    holderRpc,
+  });
   const onDemand = new OnDemandIndex(catalog);
   const isInBucket = (digest: string) => host.bucket?.files.isAvailable(digest) === true;
   const imageDamage = new ImageDamage(store);
@@ -452,8 +477,10 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     createChunks(
       node,
       {
-        ...host.chunkFiles,
-        ...provenanceServices,
+        cache: host.chunkFiles.cache,
+        images: host.chunkFiles.images,
+        prepared: host.chunkFiles.prepared,
+        provenances,
         swarm: cluster.swarm,
         pins,
         space,
@@ -462,21 +489,58 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
       },
       opened,
     );
-  const withName = createNameTurns(node);
-  const projects = createProjects({ ...node, withName });
+  const withName = createNameTurns({
+    clock,
+    transport,
+    members,
+    nodes,
+    catchUp,
+  });
+  const projects = createProjects({
+    clock,
+    catalog,
+    records,
+    members,
+    nodes,
+    withName,
+  });
   const projectSuspensions = new ProjectSuspensions(projects);
-  const accessTokens = createAccessTokens({ ...node, projects, projectSuspensions, withName });
+  const accessTokens = createAccessTokens({
+    log,
+    clock,
+    random,
+    catalog,
+    records,
+    projects,
+    projectSuspensions,
+    withName,
+  });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
   );
-  const auditTrail = createAuditTrail({ ...node, audit });
+  const auditTrail = createAuditTrail({
+    log,
+    clock,
+    catalog,
+    transport,
+    members,
+    audit,
+  });
   opened.push(async () => {
     accessTokens.stop();
     auditTrail.stop();
   });
-  const templateSizes = new TemplateSizes(node);
+  const templateSizes = new TemplateSizes({ catalog, nodes });
   const findHoldings = () => getUpperLayers().findHoldings();
-  const quotas = new Quotas({ ...node, projects, inventory, templateSizes, findHoldings });
+  const quotas = new Quotas({
+    clock,
+    transport,
+    members,
+    projects,
+    inventory,
+    templateSizes,
+    findHoldings,
+  });
   return {
     ...node,
     jobLog,
@@ -486,7 +550,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     spaceWaits: new SpaceWaits({ nodeId: config.node_id, clock, space }),
     volumes,
     pins,
-    spaceRpc: createSpaceRpc(node, space),
+    spaceRpc: createSpaceRpc({ transport, members }, space),
     artifactHolds: new ArtifactHolds(),
     artifactLocks: new KeyedLock(),
     preexisting,
@@ -499,21 +563,24 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     jobRpc,
     holderRpc,
     getUpperLayers,
-    ...provenanceServices,
+    provenances,
+    packageLists,
+    swarm,
     chunks: chunkServices?.chunks ?? host.chunks ?? noChunkStore,
-    ...(chunkServices && { chunkServices, startLists: chunkServices.startLists }),
-    ...(host.bucket && { openedBucket: host.bucket }),
+    chunkServices,
+    startLists: chunkServices?.startLists,
+    openedBucket: host.bucket,
     isInBucket,
     accessTokens,
     projects,
     projectSuspensions,
     quotas,
     templateSizes,
-    templateQuota: createTemplateQuota(quotas, templateSizes, node),
+    templateQuota: createTemplateQuota(quotas, templateSizes, { clock, catchUp }),
     auditTrail,
     onDemand,
     imageDamage,
-    coverage: createCoverage(node),
+    coverage: createCoverage({ clock, catalog, nodes }),
   };
 }
 
@@ -526,12 +593,24 @@ function createProvenanceServices(
     membership,
   }: Pick<State, "cluster" | "holderRpc" | "membership">,
 ): Pick<State, "provenances" | "packageLists" | "swarm"> {
+  const { version, log, clock, nodeId, catalog, store, members, isUp } = node;
   const provenances = createProvenances({
-    ...forModule(node, "provenance"),
+    version,
+    log: log.child({ module: "provenance" }),
+    clock,
+    nodeId,
+    members,
     signer: () => membership.signer(),
     onRefused: () => node.metrics.provenanceRefused(),
   });
-  const packageLists = createPackageLists({ ...forModule(node, "packages"), holderRpc });
+  const packageLists = createPackageLists({
+    log: log.child({ module: "packages" }),
+    nodeId,
+    catalog,
+    store,
+    isUp,
+    holderRpc,
+  });
   return {
     provenances,
     packageLists,

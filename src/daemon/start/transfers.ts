@@ -6,7 +6,6 @@ import { SnapshotLayers, type SnapshotLayerDeps } from "../control/replicas/snap
 import { ContentSources } from "../control/transfer/content-sources.ts";
 import type { TransferDeps } from "../control/transfer/deps.ts";
 import { Receiver } from "../control/transfer/receiver.ts";
-import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 
 export interface Transfers extends Pick<TransferDeps, "files" | "compress"> {
@@ -25,14 +24,40 @@ export function createTransfers(
   }: { driver: RuntimeDriver; checkpointFiles: CheckpointFiles; compress?: Compressor },
   findReplica: SnapshotLayerDeps["findReplica"],
 ): Transfers {
-  const deps = { ...forModule(state, "transfer"), driver, files, compress };
-  const receiver = new Receiver(deps);
+  const { clock, nodeId, queues, catalog, records, store } = state;
+  const { content, transport, members, nodes, space, paceUpload } = state;
+  const log = state.log.child({ module: "transfer" });
+  const receiver = new Receiver({
+    log,
+    clock,
+    store,
+    content,
+    space,
+    paceUpload,
+    driver,
+    files,
+    compress,
+  });
   const sources = new ContentSources({
-    ...deps,
+    log,
+    clock,
+    content,
+    transport,
+    members,
+    nodes,
+    space,
+    paceUpload,
+    files,
+    compress,
     openBucketSource: state.openedBucket?.files.openSource,
   });
   const snapshotLayers = new SnapshotLayers({
-    ...deps,
+    catalog,
+    records,
+    content,
+    nodes,
+    driver,
+    files,
     receiver,
     sources,
     sandboxesDir: state.dirs.sandboxes,
@@ -44,6 +69,6 @@ export function createTransfers(
     receiver,
     sources,
     snapshotLayers,
-    collector: new ContentCollector(deps),
+    collector: new ContentCollector({ clock, nodeId, queues, catalog, records, content }),
   };
 }

@@ -3,7 +3,6 @@ import { AppError } from "../../domain/index.ts";
 import { type OtherUploads, Uploads, type UploadService } from "../control/builds/uploads.ts";
 import { requestMember } from "../http/forward/client.ts";
 import { createClusterUploads } from "../control/builds/upload-rpc.ts";
-import { forModule } from "./deps.ts";
 import { connectToMember } from "./relay.ts";
 import type { BaseState } from "./state.ts";
 
@@ -14,8 +13,15 @@ const RESPONSE_TIMEOUT_MS = 5_000;
 export async function openUploads(
   state: BaseState,
 ): Promise<{ uploads: Uploads; uploadService: UploadService }> {
+  const { projectSuspensions, log, clock, random } = state;
+  const { records, transport, members, space, quotas } = state;
   const uploads = new Uploads({
-    ...forModule(state, "steps"),
+    projectSuspensions,
+    log: log.child({ module: "steps" }),
+    clock,
+    random,
+    space,
+    quotas,
     dir: state.dirs.uploads,
     otherUploads: createOtherUploads(state),
   });
@@ -25,7 +31,7 @@ export async function openUploads(
     has: (hash) => uploads.has(hash),
     read: (hash) => uploads.read(hash),
     receive: (...input) => uploads.receive(...input),
-    cluster: createClusterUploads({ ...state, own: uploads }),
+    cluster: createClusterUploads({ records, transport, members, own: uploads }),
   };
   return { uploads, uploadService };
 }

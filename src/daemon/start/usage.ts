@@ -4,7 +4,6 @@ import { Ledger } from "../control/usage/ledger.ts";
 import { UsageMeter } from "../control/usage/usage-meter.ts";
 import { createUsageReports, type UsageReports } from "../control/usage/usage-reports.ts";
 import type { Work } from "./builds.ts";
-import { forModule } from "./deps.ts";
 import { createHoldings } from "../control/cluster/disk-use.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
@@ -19,9 +18,15 @@ export interface Usage {
 }
 
 export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
-  const { sandboxes, driver } = runtime;
-  const holdings = createHoldings(state, runtime, work);
-  const { clock, catalog, projects, quotas, templateSizes, members, isUp } = state;
+  const { log, clock, random, nodeId, catalog, records, hub, transport } = state;
+  const { members, isUp, volumes, inventory, projects, quotas, templateSizes } = state;
+  const { sandboxes, replicas, driver } = runtime;
+  const { stepCache, uploads, buildDisks } = work;
+  const holdings = createHoldings(
+    { clock, nodeId, records, meter: state.meter, volumes, inventory },
+    { sandboxes, replicas },
+    { stepCache, uploads, buildDisks },
+  );
   /** Templates belong to no node, so the first member that is up counts them for all. */
   const listTemplates = () =>
     members.others().some((nodeId) => nodeId < members.self && isUp(nodeId))
@@ -33,7 +38,11 @@ export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
           );
   const ledger = new Ledger(catalog, clock);
   const meter = new UsageMeter({
-    ...forModule(state, "usage"),
+    log: log.child({ module: "usage" }),
+    clock,
+    random,
+    catalog,
+    hub,
     ledger,
     driver,
     listSandboxes: () => sandboxes.list(),
@@ -50,7 +59,16 @@ export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
     isAlone: () => members.others().length === 0,
   });
   sandboxes.beforeProcessEnds(meter.countTraffic);
-  const reports = createUsageReports({ ...state, ledger, meter });
+  const reports = createUsageReports({
+    clock,
+    random,
+    catalog,
+    transport,
+    members,
+    isUp,
+    ledger,
+    meter,
+  });
   const began = { at: clock.now(), monotonic: clock.monotonic() };
   return {
     ledger,

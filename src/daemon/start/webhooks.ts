@@ -4,7 +4,6 @@ import { findReach } from "../control/records/project-reach.ts";
 import { SandboxHistory } from "../control/webhooks/sandbox-history.ts";
 import { startWebhooks, type Webhooks } from "../control/webhooks/webhooks.ts";
 import { assertMayRequest } from "../proxy/request-guard.ts";
-import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
 import type { WebhookClient } from "./webhook-client.ts";
@@ -17,8 +16,8 @@ export function openSandboxHistory(
   { sandboxes }: Pick<Runtime, "sandboxes">,
   opened: Closers,
 ): SandboxHistory {
-  const { hub, queues } = state;
-  const history = new SandboxHistory(state, sandboxes.list());
+  const { log, clock, random, nodeId, queues, catalog, hub } = state;
+  const history = new SandboxHistory({ log, clock, random, nodeId, catalog }, sandboxes.list());
   const unsubscribe = hub.subscribe((event) => history.hear(event));
   opened.push(queues.every("sandbox-history", TRIM_HISTORY_MS, () => history.trim()));
   opened.push(async () => {
@@ -33,16 +32,27 @@ export async function openWebhooks(
   { sandboxes }: Pick<Runtime, "sandboxes">,
   opened: Closers,
 ): Promise<Pick<Webhooks, "service" | "waitingEvents">> {
-  const { config, clock, metrics, version, records } = state;
-  const deps = forModule(state, "webhooks");
-  const { log } = deps;
+  const { config, version, clock, random, metrics, nodeId, queues } = state;
+  const { catalog, records, hub, transport, members, liveness, isInTouch } = state;
+  const log = state.log.child({ module: "webhooks" });
   let client: WebhookClient | undefined;
   const findLimits = (owner: Owned | undefined) => ({
     node: config,
     reach: findReach(records, owner),
   });
   const webhooks = await startWebhooks({
-    ...deps,
+    log,
+    clock,
+    random,
+    nodeId,
+    queues,
+    catalog,
+    records,
+    hub,
+    transport,
+    members,
+    liveness,
+    isInTouch,
     sandboxes,
     meter: metrics.webhooks,
     assertMayCall: (owner, url) => assertMayRequest(findLimits(owner), new URL(url)),

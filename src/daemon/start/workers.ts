@@ -18,7 +18,6 @@ import { dropForgottenTags } from "../control/templates/tags.ts";
 import { announceCluster } from "../control/cluster/announce.ts";
 import type { Work } from "./builds.ts";
 import { startContentWork } from "./content.ts";
-import { forModule } from "./deps.ts";
 import { startPackWork } from "./packed-images.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
@@ -27,22 +26,16 @@ import type { Control } from "./services.ts";
 export async function startWorkers(
   state: State,
   runtime: Runtime,
-  {
-    artifacts,
-    builds,
-    cleanup,
-    grace,
-    durability,
-    moves,
-    snapshotWork,
-    ...control
-  }: Work & Control,
+  { artifacts, builds, variants, cleanup, grace, followStates }: Work,
+  control: Control,
   opened: Closers,
 ): Promise<void> {
-  const { config, random, catalog, records, queues } = state;
+  const { config, log, clock, random, nodeId, queues, catalog, records } = state;
+  const { facts, hub, store, nodes, leaderships, isInTouch, meter } = state;
+  const { space, cluster, swarm, isInBucket, onDemand, spaceRpc } = state;
   const { replicas, compatScan, sandboxes, driver } = runtime;
+  const { durability, moves, snapshotWork } = control;
   const repairAfterMs = config.on_demand_repair_after_ms;
-  const shared = { ...state, replicas, cleanup, grace, repairAfterMs };
   const awaitAtStop = (worker: Pick<WorkQueue, "stop">) => opened.push(() => worker.stop());
   /** For runs that may wait for a quorum, and that any later start repeats. */
   const leaveAtStop = (queue: WorkQueue) => opened.push(async () => void queue.stop());
@@ -56,27 +49,81 @@ export async function startWorkers(
   await replicas.start();
   awaitAtStop(replicas);
   awaitAtStop(compatScan.queue.start());
-  if (driver.tryLoad) leaveAtStop(startTrialLoads({ ...forModule(shared, "compat"), driver }));
+  if (driver.tryLoad)
+    leaveAtStop(
+      startTrialLoads({
+        log: log.child({ module: "compat" }),
+        queues,
+        catalog,
+        facts,
+        replicas,
+        driver,
+      }),
+    );
   snapshotWork.start();
   awaitAtStop(snapshotWork);
-  awaitAtStop(queues.start(new OwnSnapshots(forModule(shared, "own-snapshots"))));
+  const ownSnapshots = new OwnSnapshots({
+    log: log.child({ module: "own-snapshots" }),
+    clock,
+    catalog,
+    records,
+    facts,
+    isInTouch,
+    replicas,
+  });
+  awaitAtStop(queues.start(ownSnapshots));
   awaitAtStop(
-    startCopyRepair({ ...forModule(shared, "snapshot-copies"), listOwn: replicas.ofSandboxes }),
+    startCopyRepair({
+      log: log.child({ module: "snapshot-copies" }),
+      clock,
+      queues,
+      catalog,
+      records,
+      nodes,
+      isInTouch,
+      isInBucket,
+      spaceRpc,
+      repairAfterMs,
+      listOwn: replicas.ofSandboxes,
+    }),
   );
-  awaitAtStop(startRemovedNodes({ ...forModule(shared, "removed-nodes"), release }));
+  awaitAtStop(
+    startRemovedNodes({
+      log: log.child({ module: "removed-nodes" }),
+      clock,
+      queues,
+      catalog,
+      records,
+      nodes,
+      release,
+    }),
+  );
   for (const queue of control.removalQueues) leaveAtStop(queue.start());
-  awaitAtStop(startGc(forModule(shared, "gc")));
+  awaitAtStop(startGc({ queues, catalog, records, facts, nodes, isInTouch, cleanup, grace }));
   const { scrubContent, ...contentWork } = startContentWork(state, runtime, durability);
   awaitAtStop(contentWork);
-  if (driver.keepRestartBase) leaveAtStop(keepRestartBases({ ...shared, driver, sandboxes }));
+  if (driver.keepRestartBase)
+    leaveAtStop(keepRestartBases({ queues, meter, space, driver, sandboxes }));
   awaitAtStop(state.imageSupply);
   awaitAtStop(
-    startScrub({ ...forModule(shared, "scrub"), repairs: state.imageSupply.repairs, scrubContent }),
+    startScrub({ clock, queues, store, swarm, repairs: state.imageSupply.repairs, scrubContent }),
   );
-  opened.push(startPackWork(state, sandboxes), announceCluster(state));
-  if (control.followStates) awaitAtStop(control.followStates());
+  opened.push(startPackWork(state, sandboxes), announceCluster({ queues, catalog, hub, cluster }));
+  if (followStates) awaitAtStop(followStates());
   awaitAtStop(builds.queue.start());
-  leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
+  const placement = new PlacementWorker({
+    clock,
+    queues,
+    catalog,
+    records,
+    nodes,
+    leaderships,
+    isInTouch,
+    isInBucket,
+    onDemand,
+    repairAfterMs,
+  });
+  leaveAtStop(placement.queue.start());
   opened.push(() => sandboxes.close());
   durability.start();
   opened.push(async () => {
@@ -84,9 +131,17 @@ export async function startWorkers(
   });
   awaitAtStop(control.resnapshot.queue.start());
   leaveAtStop(queues.start(control.deletions.unfinished));
-  leaveAtStop(queues.start(lostImageWork({ ...forModule(shared, "lost-images"), redo })));
+  const lostImages = lostImageWork({
+    log: log.child({ module: "lost-images" }),
+    clock,
+    catalog,
+    records,
+    nodes,
+    redo,
+  });
+  leaveAtStop(queues.start(lostImages));
   leaveAtStop(
-    control.variants.start((id) => control.deletions.remove(id, { force: true, actor: "repair" })),
+    variants.start((id) => control.deletions.remove(id, { force: true, actor: "repair" })),
   );
   const recovery: WorkQueue = queues.start({
     name: "artifact-recovery",
@@ -100,7 +155,6 @@ export async function startWorkers(
     run: () => artifacts.recover(),
   });
   leaveAtStop(recovery);
-  const spare = forModule(shared, "spare-copies");
   opened.push(
     queues.every("sandbox-checks", 5_000, () => sandboxes.round()),
     queues.every("sandbox-limits", 5_000, () => sandboxes.applyLimits()),
@@ -109,7 +163,14 @@ export async function startWorkers(
     queues.every("replica-checks", RESYNC_MS, () => replicas.reconcile()),
     queues.every("spare-copies", RESYNC_MS, async () => {
       await state.pins.refresh();
-      await dropSpareCopies(spare);
+      await dropSpareCopies({
+        log: log.child({ module: "spare-copies" }),
+        nodeId,
+        catalog,
+        records,
+        onDemand,
+        cleanup,
+      });
     }),
     queues.every("inventory", RESYNC_MS, () => state.inventory.reconcile()),
     queues.every("move-cleanup", RESYNC_MS, () => moves.sweep()),
@@ -118,7 +179,7 @@ export async function startWorkers(
     queues.every("old-jobs", 60_000, () => trimJobs(records)),
     queues.every("old-job-logs", 60_000, async () => {
       await state.jobLog.dropForgotten();
-      await dropForgottenProgress(state);
+      await dropForgottenProgress({ catalog, records, facts });
     }),
     queues.every("old-audit-rows", 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
   );

@@ -34,7 +34,7 @@ interface GuestReservation {
   release(): Promise<void>;
 }
 
-export interface GuestDeps extends NodeDeps<"clock">, BuildSecretDeps {
+export interface GuestDeps extends NodeDeps<"clock" | "projectSuspensions">, BuildSecretDeps {
   readonly cache: StepCache;
   readonly space: Pick<Space, "reserve">;
   readonly quotas: Pick<Quotas, "within">;

@@ -68,7 +68,10 @@ export interface StepBuildDeps
   extends
     ChangesDeps,
     Pick<DerivedPackageDeps, "listPackages">,
-    Pick<StageDeps, "egress" | "buildEgress" | "projects" | "readNodeCertificates"> {
+    Pick<
+      StageDeps,
+      "egress" | "buildEgress" | "projects" | "projectSuspensions" | "readNodeCertificates"
+    > {
   readonly cache: StepCache;
   readonly imageSupply?: Pick<ImageSupply, "ensure">;
   readonly secretKeys: Pick<SecretKeys, "decrypt">;

@@ -12,7 +12,7 @@ import type { Orphans } from "../disk/orphans.ts";
 import type { Pins } from "../disk/pins.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 
-interface ReclaimDeps
+export interface ReclaimDeps
   extends
     NodeDeps<"nodeId" | "log" | "catalog" | "records" | "store" | "catchUp" | "dataDir">,
     Pick<SpareCopyDeps, "onDemand"> {
@@ -73,7 +73,8 @@ async function sweepAll(deps: ReclaimDeps) {
   return { orphans, trimmed_bytes };
 }
 
-interface GcDeps extends ReclaimDeps {
+interface GcDeps {
+  readonly reclaiming: ReclaimDeps;
   readonly evictions: Pick<Evictions, "due">;
   readonly findUnusable: () => NonNullable<ReclaimableSpace["unusable"]>;
   readonly removeByName: (name: string) => Promise<Pick<ReclaimableSpace, "orphans">>;
@@ -87,8 +88,8 @@ export async function collectGarbage(
 ): Promise<ReclaimableSpace> {
   if (name !== undefined) return { ...(await deps.removeByName(name)), evictions: [] };
   const found = sweep
-    ? await sweepAll(deps)
-    : { orphans: await deps.orphans.find(), trimmed_bytes: 0 };
+    ? await sweepAll(deps.reclaiming)
+    : { orphans: await deps.reclaiming.orphans.find(), trimmed_bytes: 0 };
   return { ...found, unusable: deps.findUnusable(), evictions: [...deps.evictions.due()] };
 }
 

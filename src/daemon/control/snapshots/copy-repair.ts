@@ -1,12 +1,13 @@
 /** Replaces the lost copies of those snapshots on this node that have a number of copies. */
 import { planCopies, type TemplateRecord } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { HolderSights } from "../replicas/holder-sight.ts";
+import { HolderSights, type HolderSightDeps } from "../replicas/holder-sight.ts";
 import { RESYNC_MS, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import { toDeliveryState, type DeliveryDeps } from "./delivery-request.ts";
 import { ensureCopies } from "./snapshot-copies.ts";
 
-export interface CopyRepairDeps extends DeliveryDeps, NodeDeps<"log" | "queues"> {
+export interface CopyRepairDeps
+  extends DeliveryDeps, NodeDeps<"log" | "queues">, Pick<HolderSightDeps, "isInBucket"> {
   /** Lists the snapshots of sandboxes whose files are on this node. */
   readonly listOwn: () => Iterable<string>;
   /** A holder that is down for this long is replaced. */

@@ -8,6 +8,7 @@ import {
   type SnapshotService,
 } from "../../../domain/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
+import type { RefFactDeps } from "../refs/ref-facts.ts";
 import { submitCommit, type CommitDeps } from "./commit-request.ts";
 import { deliverSnapshot } from "./delivery-request.ts";
 import { ensureCopies, setCopies } from "./snapshot-copies.ts";
@@ -19,7 +20,10 @@ import { createSnapshots, type SnapshotRequestDeps } from "./snapshots.ts";
 import type { Deletions } from "../templates/deletions.ts";
 
 export interface SnapshotServiceDeps
-  extends CommitDeps, Pick<SnapshotRequestDeps, "onOperationEnd"> {
+  extends
+    CommitDeps,
+    Pick<SnapshotRequestDeps, "onOperationEnd">,
+    Pick<RefFactDeps, "inventory" | "isUp"> {
   readonly catalog: Catalog;
   readonly deletions: Pick<Deletions, "remove">;
   readonly jobs: Pick<JobService, "get">;

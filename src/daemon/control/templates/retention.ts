@@ -21,6 +21,7 @@ import {
 } from "../../../domain/index.ts";
 import { PullChecks, type PullCheckDeps } from "../artifacts/pull-checks.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { RefFactDeps } from "../refs/ref-facts.ts";
 import type { Deletions } from "./deletions.ts";
 import { RetentionGrace, isAnnounced } from "./retention-grace.ts";
 import { planAll, planOne } from "./retention-plan.ts";
@@ -30,7 +31,10 @@ import type { Nodes } from "../records/nodes.ts";
 const RECHECK_MS = 3_600_000;
 
 export interface RetentionDeps
-  extends PullCheckDeps, NodeDeps<"clock" | "log" | "catalog" | "records" | "projectSuspensions"> {
+  extends
+    PullCheckDeps,
+    NodeDeps<"clock" | "log" | "catalog" | "records" | "projectSuspensions">,
+    Pick<RefFactDeps, "inventory" | "isUp"> {
   readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
   readonly deletions: Pick<Deletions, "remove">;
   /** Reason why this node may lack references; blank if it is up to date. */
