@@ -6,7 +6,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
-import { RELEASES, buildReleased } from "../lib/released.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
 import { freePorts } from "./ports.mjs";
 import { measureIdleCores } from "./processor-time.mjs";
@@ -220,19 +219,7 @@ async function compareAll(daemons) {
     ...FREQUENT.map(({ name }, at) => limitRow(`${name}, p99`, p99s[at], TARGET.p99Ms, "ms")),
   );
   rows.push(...(await compareSync(daemons, "in-scope", "all templates placed on a new member")));
-  await printReleased(daemons[1], starts[1]);
   return rows;
-}
-
-/** Starts the previous release on the same data, because hosts differ much in speed. */
-async function printReleased(daemon, oursMs) {
-  await daemon.kill();
-  await daemon.restart(await buildReleased(RELEASES.at(-1)));
-  const ms = Math.round((await probe(daemon)).now.wallMs);
-  const memory = `with ${memoryMb(daemon, "VmHWM")} MB`;
-  console.log(
-    `The released version starts in ${ms} ms, ${(ms / oursMs).toFixed(1)} times as long, ${memory}`,
-  );
 }
 
 export async function benchScale() {

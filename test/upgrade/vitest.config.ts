@@ -4,7 +4,7 @@ import { scaled } from "../support/time-scale.ts";
 
 /** Lists the folders whose tests apply to the release. */
 const listFolders = (release: Release): string[] => [
-  // Mixed clusters and downgrades are supported only with the previous release.
+  // Only the previous release may share a cluster with this one.
   release === RELEASES.at(-1) ? "previous" : "older",
   `only-${release}`,
   ...RELEASES.slice(0, RELEASES.indexOf(release) + 1).map((first) => `since-${first}`),

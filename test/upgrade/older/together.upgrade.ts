@@ -1,6 +1,5 @@
 /** Releases before the previous one cannot mix with this one: their nodes upgrade together. */
-import { afterEach, beforeEach, expect, inject, it } from "vitest";
-import { listReleasesSince } from "../../support/released.ts";
+import { afterEach, beforeEach, expect, it } from "vitest";
 import { Fleet, finished, must } from "../fleet.ts";
 
 const ADVICE = "upgrade every node to 0.5.0 first, or stop all nodes and upgrade them together";
@@ -60,13 +59,6 @@ it("says on both sides of a mixed cluster what to do, and recovers when that is 
   }
   const startOnOld = () => upgraded.request("POST", "/v1/sandboxes", { template_id, node: "n0" });
   await expect.poll(startOnOld).toHaveProperty("body.detail", expect.stringContaining(ADVICE));
-
-  // Since 0.3.0, the catalog's format has not changed.
-  if (!listReleasesSince("19376bf9").includes(inject("release"))) {
-    await expect(fleet.restart(upgraded, "released")).rejects.toThrow();
-    await upgraded.says("install the newer release again");
-    expect(await upgraded.exited).toBe(78);
-  }
 
   await fleet.upgradeTogether();
   await finished(old, await old.submit(await fleet.request("after")));

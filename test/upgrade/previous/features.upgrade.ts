@@ -1,4 +1,4 @@
-/** Sends each kind of request between members from the previous release to this one, and back. */
+/** Sends each kind of request between members in both directions between the two releases. */
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import type { TestDaemon } from "../../support/daemon.ts";
@@ -27,18 +27,14 @@ async function useCubeApi(entry: TestDaemon, templateID: string): Promise<void> 
   await must(entry, "DELETE", path);
 }
 
-it("serves requests about nodes of the other version, and allows a downgrade", async () => {
+it("serves requests about nodes of the other version", async () => {
   const [fleet, receiver] = await Promise.all([Fleet.make(), startReceiver()]);
   onTestFinished(() => fleet.remove().finally(() => receiver.close()));
   const [old, upgraded] = await fleet.addVoters();
   await must(old, "POST", "/v1/webhooks", { name: "ci", url: receiver.url });
   await fleet.restart(upgraded, "present");
   await fleet.agree();
-  const { version, features } = await old.get("/v1/nodes/n0");
-  expect(await old.get("/v1/nodes/n1")).toHaveProperty(
-    "features",
-    expect.arrayContaining(features as string[]),
-  );
+  const { version } = await old.get("/v1/nodes/n0");
   expect(await old.get("/v1/nodes/n1")).not.toMatchObject({ version });
 
   const directions = [
@@ -117,7 +113,6 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
   await must(upgraded, "POST", "/v1/projects", { name: "acme" });
   await succeeds(upgraded, "token", "create", "--role", "read");
   await expect.poll(async () => (await old.request("GET", "/v1/tags")).status).toBe(401);
-  await fleet.restart(upgraded, "released");
   expect((await upgraded.request("GET", "/v1/tags")).status).toBe(401);
   await expect.poll(() => upgraded.cli(["token", "reset"])).toMatchObject({ code: 0 });
   for (const node of fleet.nodes) {

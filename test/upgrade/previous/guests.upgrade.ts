@@ -1,4 +1,4 @@
-/** Upgrades one of two nodes with running and paused QEMU guests, and downgrades it again. */
+/** Upgrades one of two nodes with running and paused QEMU guests. */
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import type { Row, TestDaemon } from "../../support/daemon.ts";
@@ -9,7 +9,7 @@ import { Fleet, finished, must } from "../fleet.ts";
 const shell = async (node: TestDaemon, id: string, script: string): Promise<string> =>
   (await runShell(node, id, script)).trim();
 
-it("keeps running and paused guests and their volumes through an upgrade and back", async () => {
+it("keeps running and paused guests and their volumes through an upgrade", async () => {
   const fleet = await Fleet.make();
   onTestFinished(() => fleet.remove());
   const node = await fleet.add("qemu");
@@ -97,8 +97,6 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   ).toMatchObject({ status: "READY" });
 
   await expect.poll(() => node.get("/v1/sandboxes/asleep")).toHaveProperty("asleep_since");
-  await fleet.installGuest(node, "released");
-  await fleet.restart(node, "released");
   await fleet.agree();
   await fleet.expectCompatible();
   for (const action of ["running/resume", "durable/resume", "sized/start"]) {

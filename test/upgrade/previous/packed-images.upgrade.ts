@@ -6,7 +6,7 @@ import { Fleet, finished, must } from "../fleet.ts";
 
 const READ = "sync; echo 3 > /proc/sys/vm/drop_caches; cat /www/index.html";
 
-it("exchanges on-demand images while sandboxes read them, and keeps them through a downgrade", async () => {
+it("exchanges on-demand images while sandboxes read them", async () => {
   const fleet = await Fleet.make();
   onTestFinished(() => fleet.remove());
   const node = await fleet.add("qemu");
@@ -59,11 +59,6 @@ it("exchanges on-demand images while sandboxes read them, and keeps them through
     "committed",
   );
   for (const [id, text] of made) await expectOnBoth(id, text);
-
-  await fleet.installGuest(node, "released");
-  await fleet.restart(node, "released");
-  await fleet.agree();
   expect([await read(first), await read(changed)]).toEqual(["before", "committed"]);
-  for (const [id, text] of made) await expectOnBoth(id, text);
   expect(fleet.complaints()).toEqual([]);
 });

@@ -1,11 +1,11 @@
-/** Takes three nodes under load through all eight mixes of two versions, and back. */
+/** Takes three nodes under load from the previous release to this one, one node at a time. */
 import { afterEach, beforeEach, expect, it, onTestFinished } from "vitest";
 import type { Row, TestDaemon } from "../../support/daemon.ts";
 import { Fleet, finished, must } from "../fleet.ts";
 import { Load } from "./load.ts";
 
 /** Versions of the three nodes after each restart: 1 is the present one. */
-const MIXES = ["100", "110", "010", "011", "001", "101", "111", "011", "001", "000"];
+const MIXES = ["100", "110", "111"];
 
 let fleet: Fleet;
 let base = "";
@@ -48,7 +48,7 @@ it("fails no resolve and loses no record, job or sandbox in any mix", async () =
     await load.remove([node]);
     expect((await node.stop()).code).toBe(0);
     await load.progress();
-    await fleet.restart(node, mix[index] === "1" ? "present" : "released");
+    await fleet.restart(node, "present");
     load.add(node);
     templates.push(await finished(other, job));
     await fleet.agree();
@@ -71,4 +71,11 @@ it("fails no resolve and loses no record, job or sandbox in any mix", async () =
     expect(await node.items("/v1/cluster/refused")).toEqual([]);
   }
   expect([...load.failures, ...fleet.complaints()]).toEqual([]);
+
+  // The records may now have forms that the previous release would misread.
+  const { token } = await must(nodes[0]!, "POST", "/v1/cluster/join-tokens", {});
+  const late = await fleet.start("exec", "released");
+  await expect(must(late, "POST", "/v1/cluster/join", { token })).rejects.toThrow(
+    "joining an upgraded cluster needs 0.6.0: upgrade n3",
+  );
 });
