@@ -6,10 +6,9 @@ import { fakeHistory } from "./fake-history.ts";
 import { FAKE_MOVE, fakeVolumes } from "./fake-volumes.ts";
 import {
   AppError,
-  FEATURES,
+  RECORD_LEVEL,
   getCompatMatrix,
   isActiveJob,
-  nodeCapabilities,
   previewUpgrade,
   deriveRedoMode,
   redoTargets,
@@ -53,6 +52,7 @@ import { fakeAccessTokens, fakeAudit, fakeProjects, fakeUsage } from "./fake-acc
 import { fakeTags } from "./fake-tags.ts";
 import { fakeNetworks } from "./networks.ts";
 import { fakeSecrets } from "./secrets.ts";
+import { basicCapabilities, driverFields } from "./node-capabilities.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
 export const SHA = `sha256:${"ab".repeat(32)}`;
@@ -160,9 +160,9 @@ export const aNode = (over: Partial<NodeFact> = {}): NodeFact => ({
   started_at: AT,
   healthy: true,
   drained: false,
-  driver: "rootfs",
+  ...driverFields(over.driver ?? "rootfs"),
   driver_detail: "",
-  features: [...FEATURES],
+  record_level: RECORD_LEVEL,
   guest_image_version: "g1",
   agent_version: "a1",
   kernel_version: "k1",
@@ -383,7 +383,7 @@ export interface FakeService {
 
 const anOpenNode = {
   isolateGuests: false,
-  driver: { name: "qemu", capabilities: nodeCapabilities({ driver: "qemu" }) },
+  driver: { name: "qemu", capabilities: basicCapabilities("qemu") },
 } as const;
 const aStored = {
   instance_type: "cubebox",

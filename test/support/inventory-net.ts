@@ -36,8 +36,6 @@ const openMemoryCatalog = () =>
 
 export class InventoryNet {
   readonly clock = { ...manualClock(), monotonic: (): number => this.clock.time, time: 1.8e12 };
-  /** These nodes respond to claims as 0.4.0 does. */
-  readonly released = new Set<string>();
   /** These nodes count as healthy, even for a node that cannot reach them. */
   readonly healthy = new Set<string>();
   /** Requests between members, and the bytes of their responses. */
@@ -222,12 +220,7 @@ export class InventoryNet {
         const response = await handler(self, body);
         this.traffic.requests++;
         this.traffic.bytes += response.length;
-        if (!this.released.has(to)) return response;
-        return Buffer.from(
-          Buffer.from(response)
-            .toString()
-            .replaceAll(/,"is_pending":\w+/g, ""),
-        );
+        return response;
       },
     };
     return transport as Transport;

@@ -9,6 +9,7 @@ import { createCluster, type Cluster } from "../../src/gossip/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { hostDeps, Net, type HostClock } from "./fake-net-membership.ts";
 import { memoryDatabase, recordedLog, type MemoryDatabase, type RecordedLog } from "./storage.ts";
+import { driverFields } from "./node-capabilities.ts";
 
 export interface Member {
   readonly name: string;
@@ -46,7 +47,7 @@ const createFact = (name: string): Entry<"node"> => ({
     started_at: "",
     healthy: true,
     drained: false,
-    driver: "rootfs",
+    ...driverFields("rootfs"),
     driver_detail: "",
     guest_image_version: "",
     agent_version: "",

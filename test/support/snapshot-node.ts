@@ -30,7 +30,6 @@ import {
   KeyedLock,
   CLUSTER,
   STORAGE_THRESHOLDS,
-  nodeCapabilities,
   storageFrom,
   noChunkStore,
   type CallContext,
@@ -52,6 +51,7 @@ import { noTemplateQuota } from "./records.ts";
 import { realClock } from "./real-clock.ts";
 import { memoryDatabase, recordedLog, templateValue } from "./storage.ts";
 import { createQueues, runOnce } from "./work.ts";
+import { basicCapabilities } from "./node-capabilities.ts";
 
 export const CONTEXT: CallContext = { requestId: "request", actor: "test" };
 export const NODE = "a";
@@ -131,7 +131,7 @@ export class FakeDriver {
     const driver: Partial<RuntimeDriver> = {
       name: this.name,
       capabilities: {
-        ...nodeCapabilities({ driver: "rootfs" }),
+        ...basicCapabilities("rootfs"),
         runsGuests: this.name !== "rootfs",
       },
       versions: () => Promise.resolve({ ...versions, extra: {} }),

@@ -1,6 +1,6 @@
 /**
- * Reads an object's `owner`, and repeats the owner in a label. Nodes of 0.4.0 send only the label,
- * and 0.3.0 has stored only labels. Scripts also filter by the released labels.
+ * Reads an object's `owner`, and repeats the owner in labels, by which scripts filter. A user may
+ * also give an object to a client by setting that client's label.
  */
 import type { ManagingClient } from "./managing-client.ts";
 
@@ -11,12 +11,12 @@ interface Owned {
   readonly labels?: Labels | undefined;
 }
 
-/** The labels of 0.3.0, by client. They do not tell a client's instances apart. */
-const RELEASED_LABELS = new Map([
+/** The labels of clients. They do not tell a client's instances apart. */
+const CLIENT_LABELS = new Map([
   ["docker", "templatecenter.docker"],
   ["mcp", "templatecenter.mcp"],
 ]);
-/** Has the text of each owner that a released label cannot express. */
+/** Has the text of each owner that a client's label cannot express. */
 const OWNER_LABEL = "templatecenter.owner";
 
 /** `CLIENT` or `CLIENT:ID`. */
@@ -28,11 +28,11 @@ function parseOwner(text = ""): ManagingClient | undefined {
   return id === undefined ? { client } : { client, id };
 }
 
-/** Returns the owner of a sandbox, a volume or a network, whichever release has stored it. */
+/** Returns the owner of a sandbox, a volume or a network. */
 export function readOwner({ owner, labels = {} }: Owned): ManagingClient | undefined {
   const named = owner ?? parseOwner(labels[OWNER_LABEL]);
   if (named !== undefined) return named;
-  for (const [client, label] of RELEASED_LABELS) if (label in labels) return { client };
+  for (const [client, label] of CLIENT_LABELS) if (label in labels) return { client };
   return undefined;
 }
 
@@ -57,7 +57,7 @@ export function ownerFilter(text: string | undefined): (object: Owned) => boolea
 export const withoutOwnerLabels = (labels: Labels = {}): Record<string, string> =>
   Object.fromEntries(
     Object.entries(labels).filter(
-      ([key]) => key !== OWNER_LABEL && ![...RELEASED_LABELS.values()].includes(key),
+      ([key]) => key !== OWNER_LABEL && ![...CLIENT_LABELS.values()].includes(key),
     ),
   );
 
@@ -65,15 +65,15 @@ const formatOwner = ({ client, id }: ManagingClient): string =>
   id === undefined ? client : `${client}:${id}`;
 
 /**
- * Gives an object with an owner both the field and the labels. An object with only a released label
- * stays unchanged, which shows that a client of 0.3.0 has created it.
+ * Gives an object with an owner both the field and the labels. An object with only a client's label
+ * stays unchanged, because that label belongs to the user.
  */
 export function completeOwner<T extends Owned>(object: T): T {
   const { [OWNER_LABEL]: text, ...others } = object.labels ?? {};
   const owner = object.owner ?? parseOwner(text);
   if (owner === undefined) return object;
-  const released = RELEASED_LABELS.get(owner.client);
-  const labels = { ...(released !== undefined && { [released]: "" }), ...others };
+  const clientLabel = CLIENT_LABELS.get(owner.client);
+  const labels = { ...(clientLabel !== undefined && { [clientLabel]: "" }), ...others };
   if (readOwner({ labels })?.client !== formatOwner(owner))
     labels[OWNER_LABEL] = formatOwner(owner);
   return { ...object, owner, labels };

@@ -56,7 +56,7 @@ export const isShared = ({ kind, shared }: Shareable): boolean =>
 
 /**
  * Returns the field `shared` for views and events. They leave out the value that the upgrade has
- * stored, which is provisional, and is there only for members of 0.5.0.
+ * stored, which is provisional.
  */
 export const sharingField = ({
   shared,

@@ -6,7 +6,7 @@ import { durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS } from "../base/sleep-setting.ts";
 import { quotaSchema } from "./quota.ts";
 import { networkChangeSchema } from "../base/network-schema.ts";
-import { toPolicy, projectPolicySchema } from "./project-policy.ts";
+import { projectPolicySchema } from "./project-policy.ts";
 
 export const projectNameSchema = z
   .string()
@@ -68,10 +68,6 @@ export const projectSchema = z.looseObject({
   created_by: shortTextSchema,
 });
 export type Project = z.infer<typeof projectSchema>;
-
-/** Reports whether the project has a restriction that a node of 0.4.0 would ignore. */
-export const isRestricted = (project: Project | undefined): boolean =>
-  project !== undefined && (project.suspended ?? toPolicy(project)) !== undefined;
 
 export const changeProjectSchema = settingsSchema.extend({
   network: networkChangeSchema

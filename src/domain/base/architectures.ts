@@ -44,7 +44,7 @@ export const ARCHITECTURES: Readonly<Record<string, Architecture>> = {
   },
 };
 
-/** Of records and nodes that name none, as those of 0.2.0. */
+/** Of records and nodes that name none. */
 export const DEFAULT_ARCHITECTURE = "amd64";
 export const PLATFORM_DETAIL = "must be linux/amd64 or linux/arm64";
 
@@ -73,7 +73,7 @@ interface WithArchitecture {
 export const getArchitecture = (value: WithArchitecture | undefined): string =>
   value?.architecture || DEFAULT_ARCHITECTURE;
 
-/** Leaves the default out, so that amd64's records equal those of earlier releases. */
+/** Leaves the default out, so that each record has one form, and keys made from it stay the same. */
 export const architectureField = (
   value: WithArchitecture | undefined,
 ): { architecture?: string } =>

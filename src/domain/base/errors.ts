@@ -154,7 +154,7 @@ export const ERRORS = {
   not_leader: row(409, 75, "another node leads this template", "info", true),
   leadership_lost: row(409, 75, "the leadership has ended", "info", true),
   fenced: row(409, 4, "a newer leader has taken over"),
-  upgrade_incomplete: row(409, 4, "some nodes still run an earlier release"),
+  upgrade_incomplete: row(409, 4, "some nodes are not upgraded yet"),
   not_clustered: row(409, 4, "this node is not in a cluster"),
   already_clustered: row(409, 4, "this node is already in a cluster"),
   data_would_be_lost: row(409, 4, "data would be lost"),

@@ -51,8 +51,8 @@ const REWORDINGS: readonly (readonly [RegExp, string])[] = [
 ];
 
 /**
- * Turns a default message of zod into one that continues a field's name. It works on the text,
- * because daemons of 0.3.0 send these messages to clients.
+ * Turns a default message of zod into one that continues a field's name. Other messages
+ * stay as they are.
  */
 export function toPlainDetail(message: string): string {
   const rewording = REWORDINGS.find(([pattern]) => pattern.test(message));
@@ -129,14 +129,10 @@ export function assertNoProblems(errors: readonly FieldProblem[]): void {
 
 /**
  * Reports whether a message only repeats problems of fields, as opposed to being a sentence of its
- * own. Daemons of 0.3.0 put a pointer before the detail.
+ * own.
  */
 export const listsProblems = (message: string, problems: readonly FieldProblem[]): boolean =>
-  problems.some(
-    (problem) =>
-      message.includes(formatProblems([problem])) ||
-      message.includes(`${problem.pointer.slice(1)} ${problem.detail}`),
-  );
+  problems.some((problem) => message.includes(formatProblems([problem])));
 
 /** How a client's user knows the fields of the API. */
 export interface FieldNames {
@@ -153,7 +149,7 @@ export const describeFields = (
   toSentences(
     problems.map(({ pointer, detail }) => {
       const path = parsePointer(pointer);
-      return [nameField(path), reword(toPlainDetail(detail), path)];
+      return [nameField(path), reword(detail, path)];
     }),
   );
 
@@ -174,7 +170,7 @@ export function renameFields(error: unknown, names: Readonly<Record<string, stri
     const start = found === undefined || names[found] === "" ? "" : `/${names[found]}`;
     return {
       pointer: found === undefined ? pointer : start + pointer.slice(found.length + 1),
-      detail: rename(toPlainDetail(detail)),
+      detail: rename(detail),
     };
   });
   const text = listsProblems(message, error.meta.errors) ? formatProblems(errors) : rename(message);

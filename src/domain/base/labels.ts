@@ -49,8 +49,8 @@ export function labelFilter(
 }
 
 /**
- * Applies the changes to the labels. Null removes a label. Labels of an older release may be beyond
- * the limits: they can be changed as long as they don't grow.
+ * Applies the changes to the labels. Null removes a label. Stored labels may be beyond the
+ * limits: they can be changed as long as they don't grow.
  * @throws AppError invalid_request beyond the limits
  */
 export function relabel(

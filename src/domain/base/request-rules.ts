@@ -1,7 +1,4 @@
-/**
- * Validation of new requests. Stored records may break these rules, because older releases accepted
- * more.
- */
+/** Validation of new requests. Stored records may break these rules, and must stay readable. */
 import type { FieldProblem } from "./errors.ts";
 import { LIMITS } from "./limits.ts";
 

@@ -87,8 +87,8 @@ const RECORD_SCHEMAS = {
 
 /**
  * The record level from which nodes know each kind. A new kind raises RECORD_LEVEL and gets that
- * level here, which holds its records back until all members are upgraded. Kinds that the previous
- * release knows have level 1, so that the outdated fact of a stopped node holds nothing back.
+ * level here, which holds its records back until all members are upgraded. Kinds that every admitted
+ * member knows have level 1, so that the outdated fact of a stopped node holds nothing back.
  */
 export const KIND_LEVELS: Readonly<Record<RecordKind, number>> = {
   template: 1,

@@ -36,7 +36,7 @@ export type Member = z.infer<typeof memberSchema>;
  */
 export const voterConfigSchema = z.object({
   number: z.number().int().positive(),
-  // The cluster chooses at most seven. Earlier releases had eight while they replaced one.
+  // The cluster chooses at most seven, and reduces a stored configuration that has eight.
   nodes: z.array(shortTextSchema).min(1).max(8),
   previous: z.array(shortTextSchema).max(8),
 });

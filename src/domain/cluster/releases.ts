@@ -1,6 +1,7 @@
 /**
- * Says which releases may share a cluster: this release and the previous one. Stored forms that
- * were chosen for the sake of earlier releases are still written, because 0.5.0 reads these forms.
+ * The gate between releases. Only 0.5.0 may share a cluster with this release, and whatever is done
+ * or refused for its sake asks `isUpgraded`, `areAllUpgraded` or `assertUpgraded`. The next release
+ * finds that code by these names, and deletes it.
  */
 import { AppError } from "../base/errors.ts";
 
@@ -10,15 +11,38 @@ export const WIRE = { min: 1, max: 1 } as const;
 /** Level of the records and requests that this release reads. 0.3.0 to 0.5.0 have level 4. */
 export const RECORD_LEVEL = 5;
 
-/** The parts of a member's fact that show its release. */
-export interface MemberRelease {
-  readonly node_id: string;
+/** 0.5.0 looks for these entries in a member's fact. Without them it takes the member for older. */
+export const FEATURES = [
+  "handovers",
+  "pruning",
+  "dropped_images",
+  "shared_metadata",
+  "live_voters",
+  "absent_deletions",
+  "suspensions",
+  "mac_addresses",
+  "subpaths",
+  "project_restrictions",
+] as const;
+
+/** Without this field, 0.5.0 takes a join token for one of 0.4.0, and compares no records. */
+export const JOIN_TOKEN_FEATURES = { compares: true } as const;
+
+/** 0.5.0 has added this protocol. It shows a node's release before that node has sent anything. */
+export const REQUIRED_PROTOCOL = "project-suspension";
+
+/** The parts of a node's fact, or of its request to join, that show its release. */
+export interface Release {
   readonly record_level?: number | undefined;
   readonly features?: readonly string[] | undefined;
 }
 
+export interface MemberRelease extends Release {
+  readonly node_id: string;
+}
+
 /** Reports whether a member has left 0.5.0 behind. Without its fact, that is not known. */
-export const isUpgraded = (fact: Pick<MemberRelease, "record_level"> | undefined): boolean =>
+export const isUpgraded = (fact: Release | undefined): boolean =>
   (fact?.record_level ?? 1) >= RECORD_LEVEL;
 
 /**
@@ -42,67 +66,30 @@ export function assertUpgraded(facts: readonly MemberRelease[], subject: string)
   throw new AppError("upgrade_incomplete", text, { meta: { nodes } });
 }
 
-/** Each node publishes this list. 0.5.0 takes a member that lacks an entry for an earlier release. */
-export const FEATURES = [
-  "idle_timeouts",
-  "cube_api",
-  "disk_layers",
-  "containers",
-  "disk_commits",
-  "published_ports",
-  "mounts",
-  "shared_parts",
-  "secret_rules",
-  "step_restrictions",
-  "volume_backups",
-  "network_operations",
-  "handovers",
-  "shared_address",
-  "pruning",
-  "dropped_images",
-  "shared_metadata",
-  "live_voters",
-  "absent_deletions",
-  "suspensions",
-  "mac_addresses",
-  "subpaths",
-  "project_restrictions",
-  "rule_changes",
-  "hidden_localhost",
-] as const;
-
-/** Reports whether a node's fact is from before the previous release, which added this feature. */
-export const isTooOld = ({ features }: { features?: readonly string[] | undefined }): boolean =>
-  features?.includes("project_restrictions") !== true;
-
-/** Reports whether a node enforces the policies and suspensions of projects. */
-export const enforcesRestrictions = (
-  node: { readonly features?: readonly string[] | undefined } | undefined,
-): boolean => node?.features?.includes("project_restrictions") === true;
-
-/** Reports whether a node adds a request's rules to those that exist. 0.5.0 replaces them. */
-export const changesRules = ({
-  features,
-}: {
-  readonly features?: readonly string[] | undefined;
-}): boolean => features?.includes("rule_changes") === true;
-
-/** @throws AppError upgrade_incomplete */
-export function assertChangesRules(node: {
-  readonly node_id: string;
-  readonly features?: readonly string[] | undefined;
-}): void {
-  if (changesRules(node)) return;
-  const text = `node ${node.node_id} runs a release that would drop the present rules: upgrade it, or send that node the complete rules`;
-  throw new AppError("upgrade_incomplete", text, { meta: { nodes: [node.node_id] } });
-}
-
-export const UNENFORCED_REASON =
-  "runs a release that ignores the policies and suspensions of projects";
+/** Reports whether a node runs 0.4.0 or earlier. Only a feature tells those from 0.5.0. */
+export const isTooOld = (node: Release): boolean =>
+  !isUpgraded(node) && node.features?.includes("project_restrictions") !== true;
 
 export const TOO_OLD_REASON =
   "runs 0.4.0 or earlier, which cannot be in one cluster with 0.6.0: " +
   "upgrade every node to 0.5.0 first, or stop all nodes and upgrade them together";
 
+export const TOO_OLD_ADVICE = "stop that node, and start it again with 0.5.0 or 0.6.0";
+
 /** @param subject such as `node a` */
 export const tooOldText = (subject: string): string => `${subject} ${TOO_OLD_REASON}`;
+
+/** The response to a node that is too old. 0.1.0 shows the messages of only a few codes. */
+export const tooOldRefusal = (nodeId: string): AppError =>
+  new AppError("cluster_mismatch", tooOldText(`node ${nodeId}`));
+
+/**
+ * Admits a node of 0.5.0 only during the upgrade. Afterwards the cluster has records in which that
+ * node would overlook restrictions.
+ * @param others the facts of the other members
+ * @throws AppError cluster_mismatch, upgrade_incomplete
+ */
+export function assertReleaseMayJoin(applicant: MemberRelease, others: readonly Release[]): void {
+  if (isTooOld(applicant)) throw tooOldRefusal(applicant.node_id);
+  if (others.every(isUpgraded)) assertUpgraded([applicant], "joining an upgraded cluster");
+}

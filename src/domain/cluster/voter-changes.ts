@@ -25,8 +25,6 @@ export interface VoterCandidate {
   readonly isDrained: boolean;
   /** The members at the other ends of its broken links. Both ends list each other. */
   readonly unreachable?: readonly string[];
-  /** Runs 0.4.0, which takes the number of voters from all members, lost or not. */
-  readonly countsLostMembers?: boolean;
 }
 
 type Candidates = readonly VoterCandidate[];
@@ -137,9 +135,8 @@ function* proposeChanges(members: Candidates, current: Voters): Generator<Voters
   const worst = rank(voters, current).at(-1);
   if (worst === undefined) return;
   // Nodes must not undo each other's changes. A node that has just started knows of no lost member,
-  // so only members that are up raise the number. And 0.4.0 would add a removed voter again.
-  const counted = present.some(({ countsLostMembers }) => countsLostMembers) ? members : present;
-  const most = voterTarget(counted.length);
+  // so only members that are up raise the number.
+  const most = voterTarget(present.length);
   const fewest = voterTarget(present.filter((one) => one.isUp || voters.includes(one)).length);
   if (voters.length > most) {
     yield withoutVoter(current, worst.nodeId);

@@ -17,7 +17,7 @@ export interface AcceleratorReport {
   readonly advice: string | undefined;
 }
 
-/** Earlier releases publish no diagnosis, and a project's callers get none. */
+/** The diagnosis may be absent: a project's callers get none. */
 export function adviseOnAccelerator(node: NodeFact): string | undefined {
   const [state, remedy] = [findAccelerator(node), node.kvm_diagnosis?.remedy];
   if (state === "waiting") return `${remedy ?? "make /dev/kvm work"}; ${WAITING_ADVICE}`;

@@ -3,7 +3,7 @@ import { formatBytes } from "../base/bytes.ts";
 
 /** One object on a node's disk, or all uploads or cached build steps of one project. */
 export interface DiskUser {
-  /** A key of `KIND_TEXTS`, or a kind of a later release. */
+  /** A key of `KIND_TEXTS`, or a kind that only the reporting node knows. */
   readonly kind: string;
   /** The id of a sandbox, snapshot or job, or the name of a volume. Absent for a sum. */
   readonly id?: string | undefined;

@@ -59,7 +59,7 @@ export const nodeFactSchema = z.looseObject({
   guest_versions: z
     .object({ guest_image_version: shortTextSchema, agent_version: shortTextSchema })
     .optional()
-    .describe("guest image and agent version; only set by earlier releases"),
+    .describe("not set: read guest_image_version and agent_version"),
   kernel_version: shortTextSchema,
   versions_extra: z.record(shortTextSchema, textSchema),
   guest_support: guestSupportSchema
@@ -73,7 +73,7 @@ export const nodeFactSchema = z.looseObject({
     .array(z.string().max(64))
     .max(64)
     .optional()
-    .describe("features of the node's release that 0.2.0 lacked, such as idle_timeouts"),
+    .describe("abilities that members look for during an upgrade, such as pruning"),
   record_level: z
     .number()
     .int()

@@ -4,7 +4,7 @@ import { AppError, isAppError, type ErrorCode } from "../base/errors.ts";
 /** `reason` of that error. */
 export const CREATION_IN_PROGRESS = "creation_in_progress";
 
-/** These codes are retryable, and nodes and clients of the previous release know them. */
+/** These codes are retryable. */
 const CODES = {
   sandbox: "sandbox_unavailable",
   volume: "volume_busy",

@@ -2,9 +2,8 @@
  * The inventory: what every member knows about the sandboxes and volumes of each node, also while
  * that node is down. Each sandbox and volume is one small fact of its node.
  *
- * The facts have the kind `refs`, with a count of 0 and an id that no template has, because earlier
- * releases refuse a catalog with an unknown kind. They store and pass on these facts without
- * reading them, and after a downgrade they withdraw their own, which nothing would update.
+ * The facts have the kind `refs`, with a count of 0 and an id that no template has, so they keep
+ * no template from being deleted.
  */
 import { z } from "zod";
 import { managingClientSchema } from "../access/managing-client.ts";
@@ -35,7 +34,7 @@ const sandboxFields = z.object({
   template_id: z.string(),
   variant_of: z.string().optional(),
   snapshot_id: z.string().optional(),
-  // A sandbox with a status of a later release still has its id and name.
+  // A sandbox with a status that this node does not know still has its id and name.
   status: z.enum(SANDBOX_STATUSES).catch("RUNNING"),
   created_at: z.string(),
   started_by: z.string().optional(),
@@ -51,9 +50,9 @@ const sandboxFields = z.object({
   durable: z.boolean().optional(),
   delete_when: sandboxSchema.shape.delete_when.catch(undefined),
   mounts: z.array(mountSchema).optional().catch(undefined),
-  /** Absent if there are none, and in the facts of 0.3.0. */
+  /** Absent if there are none. */
   needed_volumes: z.array(z.object({ name: z.string(), shared: z.boolean() })).optional(),
-  /** Absent if no timeout deletes the sandbox, and in the facts of 0.4.0. */
+  /** Absent if no timeout deletes the sandbox. */
   expiry: expirySchema.optional().catch(undefined),
   /** With the status DELETED: the sandbox has not ended, but left for this node. */
   moved_to: z.string().optional(),
@@ -85,7 +84,7 @@ export const inventoryItemSchema = z.union([
 export const isSandboxSummary = (item: InventoryItem): item is SandboxSummary =>
   "sandbox_id" in item;
 
-/** An object of 0.3.0 has its owner only in its labels, which a summary may lack. */
+/** An object may have its owner only in its labels, which a summary may lack. */
 function ownerField(object: Pick<VolumeInfo, "owner" | "labels">) {
   const owner = readOwner(object);
   return owner && { owner };
@@ -125,7 +124,7 @@ export function toInventoryFact(item: InventoryItem): RefsFact {
   return { template_id: "", count: 0, sandboxes: [], [kind]: fields };
 }
 
-/** Returns undefined for a fact about an object that only a later release knows. */
+/** Returns undefined for a fact about a kind of object that this node does not know. */
 export function readInventoryFact(fact: RefsFact, nodeId: string): InventoryItem | undefined {
   const { data } =
     "sandbox" in fact

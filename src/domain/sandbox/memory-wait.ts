@@ -1,6 +1,6 @@
 /**
  * When a sandbox that its node has paused for lack of memory continues. Such a sandbox is asleep,
- * so its clients keep their connections, and an earlier release wakes it at its next use.
+ * so its clients keep their connections.
  */
 import { LIMITS } from "../base/limits.ts";
 import type { MemoryShortage, GrowingVm } from "../guest/resources/memory-brake.ts";

@@ -1,12 +1,7 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import {
-  isTooOld,
-  tooOldText,
-  UNENFORCED_REASON,
-  enforcesRestrictions,
-} from "../cluster/releases.ts";
+import { isTooOld, isUpgraded, tooOldText } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/driver/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat/compat.ts";
 import { misfit } from "../guest/compat/frozen.ts";
@@ -28,8 +23,6 @@ export interface MoveNeeds {
   readonly isWanted?: boolean | undefined;
   readonly hasRestartPolicy?: boolean;
   readonly isOfProject?: boolean;
-  /** The project has a policy, or is suspended. */
-  readonly isRestricted?: boolean;
   readonly hidesLocalhost?: boolean | undefined;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
@@ -81,10 +74,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
     return obstacle("driver_unavailable", "waits for KVM");
   // Such a member is not disconnected, and would drop the options and disks that it cannot read.
   if (isTooOld(node)) return new AppError("upgrade_incomplete", tooOldText(`node ${node.node_id}`));
-  if (needs.isRestricted === true && !enforcesRestrictions(node))
-    return obstacle("upgrade_incomplete", UNENFORCED_REASON);
-  if (needs.hidesLocalhost === true && node.features?.includes("hidden_localhost") !== true)
-    return obstacle("upgrade_incomplete", "runs a release that would expose the guest's loopback");
+  if (needs.hidesLocalhost === true && !isUpgraded(node))
+    return obstacle("upgrade_incomplete", "is not upgraded, and would expose the guest's loopback");
   return node.drained && needs.isWanted !== true
     ? obstacle("no_capacity", "is drained")
     : undefined;

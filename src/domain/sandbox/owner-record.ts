@@ -108,18 +108,14 @@ export function assertNotDeleted(record: OwnerRecord | undefined, label: string)
 export function markDeleted(
   record: OwnerRecord | undefined,
   { node_id, epoch }: Pick<MoveTicket, "epoch"> & { readonly node_id: string },
-  { by, at }: { readonly by: string; readonly at: string },
+  by: string,
 ): OwnerRecord {
   const before: OwnerRecord = record ?? { node_id, epoch, stale: [] };
   const { open: _open, saving: _saving, saved: _saved, superseded = [], ...rest } = before;
   return {
     ...rest,
     stale: [...new Set([...before.stale, node_id])],
-    // By this entry, members of 0.4.0 also leave the subject out of their inventory.
-    superseded: [
-      ...superseded.filter((one) => one.node_id !== node_id),
-      { node_id, epoch, is_unchanged: false, taken_at: at, volumes: [] },
-    ],
+    superseded: superseded.filter((entry) => entry.node_id !== node_id),
     deleted_by: by,
   };
 }

@@ -1,7 +1,6 @@
 /**
  * Kills of processes that wait until a saved guest runs again. After a boot or a rollback the same
- * numbers mean other processes. So the kills name the save or the VM that they are meant for, which
- * also voids them when a node of an earlier release has kept the field without knowing it.
+ * numbers mean other processes. So the kills name the save or the VM that they are meant for.
  */
 import { AppError } from "../base/errors.ts";
 import { withoutFields } from "../base/fields.ts";

@@ -7,7 +7,7 @@ import { z } from "zod";
 import { describeUnrun } from "../base/architectures.ts";
 import type { Random } from "../base/effects.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { TOO_OLD_REASON, UNENFORCED_REASON } from "../cluster/releases.ts";
+import { TOO_OLD_REASON } from "../cluster/releases.ts";
 import {
   capabilityAction,
   type DriverCapabilities,
@@ -26,9 +26,8 @@ export interface Candidate {
   readonly capabilities: DriverCapabilities;
   /** The sandbox's architecture, if the node does not run it. */
   readonly lacksArchitecture?: string | undefined;
-  /** The node runs a release that cannot share a cluster with this release. */
+  /** See `isTooOld`. */
   readonly isTooOld?: boolean;
-  readonly ignoresRestrictions?: boolean;
   /** See `findProjectRefusal`. */
   readonly projectRefusal?: string | undefined;
   /** The node prefers another architecture than the sandbox's. */
@@ -47,8 +46,6 @@ export interface Candidate {
 export interface PlacementNeeds {
   readonly capabilities: readonly DriverCapability[];
   readonly isOfProject?: boolean;
-  /** The sandbox's project has a policy. */
-  readonly isRestricted?: boolean;
   /** Labels that the node must have, with these values. */
   readonly labels: Labels;
   /** The node that the request names, or that has its volumes. */
@@ -115,11 +112,6 @@ const FILTERS: readonly Filter[] = [
     passes: ({ isTooOld }) => isTooOld !== true,
     code: "upgrade_incomplete",
     reason: () => TOO_OLD_REASON,
-  },
-  {
-    passes: (node, needs) => needs.isRestricted !== true || node.ignoresRestrictions !== true,
-    code: "upgrade_incomplete",
-    reason: () => UNENFORCED_REASON,
   },
   {
     passes: ({ waitsForKvm }) => waitsForKvm !== true,

@@ -20,7 +20,7 @@ export interface SandboxFilter extends CountRequest {
   /** Id of the template or snapshot that they run on. */
   readonly template?: string;
   readonly name?: string;
-  /** Only these. A node of 0.4.0 ignores the field, and the asking node filters its response. */
+  /** Only these. */
   readonly ids?: readonly string[];
   /** Only those of this node, whichever node is asked. */
   readonly node?: string;

@@ -43,9 +43,8 @@ export async function diagnose(
     findings.push(...clusterFindings(services.cluster.view()));
     const nodes = services.nodes.list();
     findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
-    const projects = services.projects.list();
-    findings.push(...restrictionFindings(nodes, projects));
-    if (projects.length > 0) findings.push(...(services.status.checkSharing?.() ?? []));
+    if (services.projects.list().length > 0)
+      findings.push(...restrictionFindings(nodes), ...(services.status.checkSharing?.() ?? []));
     findings.push(...secretKeyFindings((await services.status.checkKeys?.()) ?? []));
     findings.push(...((await services.status.checkOutgoing?.(url)) ?? []));
     findings.push(jobFinding(services.jobs.list().items, now));

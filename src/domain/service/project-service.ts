@@ -18,7 +18,7 @@ export interface ProjectService {
   change(name: string, request: ChangeProjectRequest, context: CallContext): Promise<Project>;
   /**
    * Stores the suspension, and waits for the nodes that respond. May be repeated.
-   * @throws AppError project_not_found, upgrade_incomplete, no_quorum
+   * @throws AppError project_not_found, no_quorum
    */
   suspend(
     name: string,

@@ -31,7 +31,7 @@ async function exchange(socket: Socket, psk: Buffer, body: Uint8Array): Promise<
   if (!(await readOpening(socket)).equals(GREETING)) {
     throw new AppError(
       "cluster_mismatch",
-      "it has no usable cluster_secret_file, runs an earlier release, or is not a node",
+      "it has no usable cluster_secret_file, is too old, or is not a node",
     );
   }
   const secured = connectTls({

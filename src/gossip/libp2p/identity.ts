@@ -18,7 +18,7 @@ const schema = z.looseObject({
   /** Hash of the host and folder where the identity belongs. */
   host_mark: z.string(),
   key: z.string(),
-  /** The same two values separately. Files of earlier versions only have the hash. */
+  /** The same two values separately. Without them, only the hash tells where the file belongs. */
   machine: z.string().optional(),
   folder: z.string().optional(),
 });

@@ -21,6 +21,9 @@ import {
   type Entry,
   type LossReport,
   FEATURES,
+  JOIN_TOKEN_FEATURES,
+  REQUIRED_PROTOCOL,
+  assertReleaseMayJoin,
 } from "../../domain/index.ts";
 import { addressesToPublish } from "./addresses.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
@@ -41,7 +44,6 @@ import { requestPeer } from "../ports/request.ts";
 import {
   createHello,
   helloSchema,
-  tooOldRefusal,
   type HelloResponse,
   type Hello,
   type HelloDeps,
@@ -71,11 +73,13 @@ const joinSchema = z.looseObject({
   node_id: z.string().min(1).max(256),
   addresses: z.array(z.string().max(1_024)).max(32),
   wire: z.object({ min: z.number(), max: z.number() }),
+  record_level: z.number().optional(),
+  features: z.array(z.string()).optional(),
   now: z.number(),
 });
 /** Needs no token, because the connection proves the identity of the former member. */
 const returnSchema = joinSchema
-  .pick({ v: true, addresses: true, wire: true, now: true })
+  .pick({ v: true, addresses: true, wire: true, record_level: true, features: true, now: true })
   .extend({ type: z.literal("return"), is_emptied: z.boolean() });
 const compareSchema = joinSchema
   .pick({ v: true, cluster_id: true, token_id: true, secret: true })
@@ -228,11 +232,10 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     return entry.value?.voters.nodes.includes(self) === true;
   };
 
-  /** No response names its release, so a protocol that 0.5.0 has added tells the releases apart. */
-  const runsTooOld = async (peer: PeerId): Promise<boolean> =>
-    !(await transport.hasProtocol(peer, "project-suspension"));
-
-  const assertCompatible = (body: JoinBody | ReturnBody): void => {
+  const assertCompatible = (nodeId: string, body: JoinBody | ReturnBody): void => {
+    const facts = members.others().flatMap((id) => deps.catalog.get(id, "node", id)?.value ?? []);
+    const { record_level, features } = body;
+    assertReleaseMayJoin({ node_id: nodeId, record_level, features }, facts);
     if (body.wire.min > WIRE.max || body.wire.max < WIRE.min) {
       throw new AppError("wire_invalid", "the two nodes' versions have no common protocol version");
     }
@@ -244,8 +247,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     const node =
       (known?.removed[from] ?? findSuspended(known, from))?.node_id ?? members.findNode(from);
     if (node === undefined) throw new AppError("not_a_member", `${from} has never been a member`);
-    if (await runsTooOld(from)) throw tooOldRefusal(node);
-    assertCompatible(body);
+    assertCompatible(node, body);
     const entry = await change((config) => {
       const suspended = findSuspended(config, from);
       const next = suspended
@@ -260,8 +262,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   };
 
   const onJoin = async (from: PeerId, body: JoinBody): Promise<Uint8Array> => {
-    if (await runsTooOld(from)) throw tooOldRefusal(body.node_id);
-    assertCompatible(body);
+    assertCompatible(body.node_id, body);
     const applicant = {
       clusterId: body.cluster_id,
       peerId: from,
@@ -326,8 +327,8 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   const knock = async (token: JoinToken, options: RequestOptions): Promise<PeerId> => {
     try {
       const peer = await transport.dial(token.addresses, options);
-      // Such a member would admit this node.
-      if (await runsTooOld(peer))
+      // A member that is too old would admit this node.
+      if (!(await transport.hasProtocol(peer, REQUIRED_PROTOCOL)))
         throw new AppError("upgrade_incomplete", tooOldText("the member that made the join token"));
       return peer;
     } catch (error) {
@@ -344,7 +345,6 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     fields: object,
     options: RequestOptions,
   ): Promise<ConfigEntry> => {
-    // A member of 0.5.0 reads the features, and a member of 0.4.0 the level.
     const about = { wire: WIRE, record_level: RECORD_LEVEL, features: FEATURES, now: clock.now() };
     const body = encodeAdmission({ ...fields, ...about });
     const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);
@@ -391,7 +391,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
           addresses,
           expires_at: expires,
           took_over: entry.value && awaitedSurvivors(entry.value),
-          compares: true,
+          ...JOIN_TOKEN_FEATURES,
         },
         sha256Hex,
       );

@@ -4,7 +4,13 @@
  * together, and how far the clocks differ.
  */
 import { z } from "zod";
-import { AppError, isTooOld, tooOldText, type ClusterConfig } from "../../domain/index.ts";
+import {
+  AppError,
+  isTooOld,
+  tooOldRefusal,
+  tooOldText,
+  type ClusterConfig,
+} from "../../domain/index.ts";
 import { checkSkew, findAbsent } from "./admit.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import { requestPeer } from "../ports/request.ts";
@@ -33,7 +39,10 @@ export const responseSchema = z.looseObject({
   removal: z.enum(["absent", "replaced"]).optional().catch(undefined),
   cluster_id: z.string(),
   boot_id: z.string(),
-  /** Decides which of two daemons with one identity stays. The first release sends none. */
+  /**
+   * Decides which of two daemons with one identity stays. A node that is too old may omit it, and
+   * must still get its refusal.
+   */
   uptime_ms: z.number().nonnegative().default(Infinity),
   /**
    * Set if another daemon runs with the sender's identity. With `newcomer`, the other daemon
@@ -62,10 +71,6 @@ export interface Hello {
   /** Called after a member's hello, with the problem or undefined. */
   onHeard: (peer: PeerId, problem: AppError | undefined) => void;
 }
-
-/** The error for a node that is too old. 0.1.0 shows the messages of only a few codes. */
-export const tooOldRefusal = (nodeId: string): AppError =>
-  new AppError("cluster_mismatch", tooOldText(`node ${nodeId}`));
 
 const REMOVALS = {
   absent: "this node was removed from the cluster because it was away for too long",

@@ -28,8 +28,6 @@ const contentSchema = z.looseObject({
     .max(32),
   expires_at: z.iso.datetime(),
   took_over: clusterConfigSchema.shape.took_over,
-  /** Absent if a member of 0.4.0 has made the token. */
-  compares: z.boolean().optional(),
 });
 export type JoinToken = z.infer<typeof contentSchema>;
 

@@ -14,7 +14,6 @@ import {
   type Member,
 } from "../../domain/index.ts";
 import type { Deps, Liveness, PeerId, Registers } from "../ports/ports.ts";
-import { knowsSuspensions } from "../sync/purge.ts";
 import { removeVoter } from "./admit.ts";
 import type { Downtimes } from "./liveness.ts";
 import type { VoterCandidates } from "./voter-candidates.ts";
@@ -50,7 +49,7 @@ export function endSuspension(
   member: Member,
   addresses: readonly string[],
 ): ClusterConfig {
-  // Only a member of 0.4.0 can have given it a vote, and it has forgotten its promises.
+  // It has forgotten its promises, so it must not come back as a voter.
   if (config.voters.nodes.includes(member.node_id))
     throw new AppError(
       "no_quorum",
@@ -61,7 +60,7 @@ export function endSuspension(
 
 /**
  * Returns the configuration with which a suspended member restarts. The member finds itself removed
- * there, which makes it empty its catalog, also in 0.4.0. Any real version replaces this one.
+ * there, which makes it empty its catalog. Any real version replaces this one.
  */
 export function toProvisionalConfig(config: ClusterConfig) {
   const members = Object.entries(config.members).filter(
@@ -71,7 +70,7 @@ export function toProvisionalConfig(config: ClusterConfig) {
 }
 
 export function createSuspensions(deps: SuspensionDeps): { start(): void; stop(): void } {
-  const { members, catalog, liveness, transport, registers, clock, log } = deps;
+  const { members, liveness, transport, registers, clock, log } = deps;
   let timer: { cancel(): void } | undefined;
   let isStopped = false;
 
@@ -110,8 +109,7 @@ export function createSuspensions(deps: SuspensionDeps): { start(): void; stop()
     const config = members.config();
     if (config === undefined) return;
     const up = members.nodes().filter((nodeId) => liveness.isUp(nodeId));
-    const isInCharge =
-      up[0] === members.self && up.every((nodeId) => knowsSuspensions(catalog, nodeId));
+    const isInCharge = up[0] === members.self;
     for (const member of Object.values(config.members)) {
       const next =
         isInCharge || member.node_id === members.self ? planChange(member, config) : undefined;

@@ -44,7 +44,6 @@ export function createVoterCandidates(deps: VoterCandidateDeps): VoterCandidates
         unreachable: links.flatMap(({ nodes: [a, b] }) =>
           a === nodeId ? b : b === nodeId ? a : [],
         ),
-        countsLostMembers: fact?.features?.includes("live_voters") === false,
       };
     });
   };

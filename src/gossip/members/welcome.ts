@@ -8,6 +8,7 @@ import {
   errorText,
   isAppError,
   isTooOld,
+  TOO_OLD_ADVICE,
   untilTick,
   type ErrorCode,
 } from "../../domain/index.ts";
@@ -40,7 +41,7 @@ const ADVICE: Partial<Record<ErrorCode, string>> = {
   cluster_mismatch: "the addresses of this node's members lead to another cluster",
   identity_copied: `stop the copy. ${ANOTHER_NODE}`,
   clock_skew: "set the clocks of both hosts by NTP",
-  upgrade_incomplete: "stop that node, and start it again with 0.5.0 or this release",
+  upgrade_incomplete: TOO_OLD_ADVICE,
 };
 
 const REMOVAL_ADVICE = new Map<unknown, string>([

@@ -64,7 +64,7 @@ export type Protocol =
   | "start"
   /** Deletions of the anonymous volumes of another node's sandboxes. */
   | "volume-cleanup"
-  /** Requests to turn the folders of a container of 0.3.0 into volumes. */
+  /** Requests to turn folders on a container's own disk into volumes. */
   | "folder-volumes"
   /** Quick requests about private networks. */
   | "network"

@@ -35,7 +35,7 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
     kind: z.literal("manifest"),
     digest,
     offset: cursor,
-    /** The response may leave out pages of zeros. Nodes of earlier releases ignore this. */
+    /** The response may leave out pages of zeros. */
     sparse: z.boolean().optional(),
   }),
   z.object({ v: version, kind: z.literal("have"), digest, ...position }),
@@ -62,8 +62,8 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
     v: version,
     kind: z.literal("start_list"),
     digest,
-    /** Release 0.4.0 neither sends nor reads this: it has one list for all projects. */
-    project: projectNameSchema.or(z.literal("")).optional(),
+    /** Blank for the guests without a project. */
+    project: projectNameSchema.or(z.literal("")),
     indexes: startListSchema.optional(),
   }),
 ]);

@@ -337,12 +337,9 @@ export class SwarmServer {
   }: Extract<SwarmRequest, { kind: "start_list" }>): Promise<Uint8Array> {
     const { startLists } = this.#deps;
     this.#source(digest);
-    const key = { digest, project: project ?? "" };
+    const key = { digest, project };
     if (offered !== undefined) {
-      // Release 0.4.0 repeats the list of an image's first start, which must displace no other.
-      await startLists?.updateStartList(key, (list) =>
-        project === undefined ? (list ?? offered) : mergeStartLists(offered, list),
-      );
+      await startLists?.updateStartList(key, (list) => mergeStartLists(offered, list));
     }
     return encodeMessage({ v: 1, indexes: await startLists?.readStartList(key) });
   }

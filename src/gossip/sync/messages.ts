@@ -73,10 +73,10 @@ export const headersResponseSchema = z.looseObject({
 });
 export const settledResponseSchema = z.looseObject({
   ok: z.array(z.boolean()),
-  /** For how many milliseconds each tombstone has existed, or null if the node lacks it. Not in 0.4.0. */
-  ages: z.array(z.number().nonnegative().nullable()).optional(),
-  /** Whether all members are known to have confirmed each deletion. Not in 0.4.0. */
-  final: z.array(z.boolean()).optional(),
+  /** For how many milliseconds each tombstone has existed, or null if the node lacks it. */
+  ages: z.array(z.number().nonnegative().nullable()),
+  /** Whether all members are known to have confirmed each deletion. */
+  final: z.array(z.boolean()),
   target: name.optional(),
 });
 export type SettledResponse = z.infer<typeof settledResponseSchema>;
@@ -96,7 +96,7 @@ export const toWire = (entry: Entry, at?: number): WireEntry => ({
   ...(at === undefined ? {} : { at }),
 });
 
-/** Result for a received entry: usable, of a kind that only newer versions know, or invalid. */
+/** Result for a received entry: usable, of a kind that this node does not know, or invalid. */
 export type Parsed = { readonly entry: Entry } | "unknown" | "invalid";
 
 export function fromWire({ o, k, i, n, x }: WireEntry): Parsed {

@@ -13,7 +13,6 @@ import {
   isRecordKind,
   slices,
   slicesInTurns,
-  type Catalog,
   type Entry,
   type EntryKind,
   type LocalWrite,
@@ -68,10 +67,6 @@ const AT_ONCE = 1_000;
 /** No proposal is in progress for this long, so older ballots may be forgotten. */
 const QUIET_MS = 60 * 60_000;
 
-/** Reports whether the member's release refuses suspended members. */
-export const knowsSuspensions = (catalog: Pick<Catalog, "get">, nodeId: string): boolean =>
-  catalog.get(nodeId, "node", nodeId)?.value?.features?.includes("suspensions") === true;
-
 export class Purge {
   readonly #deps: PurgeDeps;
   readonly #times: PurgeTimes;
@@ -125,6 +120,7 @@ export class Purge {
   /** Says of which deletions this node, or the member `target`, can't bring back an older version. */
   async respond({ keys, target }: SettledRequest): Promise<SettledResponse> {
     const { catalog, registers, clock } = this.#deps;
+    // The response names its target, because a requester that is not upgraded checks that.
     if (target !== undefined) return { ...(await this.#send(target, { keys })), target };
     const held = keys.map(
       ([owner, kind, id]) => catalog.get(owner, kind as EntryKind, id)?.version,
@@ -186,12 +182,11 @@ export class Purge {
     if (local.length > 0) await catalog.merge([], { local, sync: false });
   }
 
-  /** Lists the other members, without the suspended ones if all the rest refuse those. */
+  /** Lists the other members, without the suspended ones, which all members refuse. */
   #listAsked(): readonly string[] {
-    const { members, catalog } = this.#deps;
+    const { members } = this.#deps;
     const { members: all = {} } = members.config() ?? {};
-    const active = members.others().filter((nodeId) => all[nodeId]?.suspended_at === undefined);
-    return active.every((nodeId) => knowsSuspensions(catalog, nodeId)) ? active : members.others();
+    return members.others().filter((nodeId) => all[nodeId]?.suspended_at === undefined);
   }
 
   /** A member that has joined again has a new catalog. */
@@ -217,7 +212,7 @@ export class Purge {
       const lacking = new Set([...known.lacking].filter((key) => this.#ages.has(key)));
       try {
         for (const some of slices(this.#ages.listAfter(known.round), AT_ONCE)) {
-          const { ages = [] } = await this.#ask(nodeId, some);
+          const { ages } = await this.#ask(nodeId, some);
           for (const [index, tombstone] of some.entries()) {
             const ageMs = ages[index];
             if (typeof ageMs === "number") this.#ages.note(tombstone, clock.now() - ageMs);
@@ -269,10 +264,7 @@ export class Purge {
     }
     // A member with an older configuration may still listen to a suspended or removed node.
     const config = catalog.get(CLUSTER, "cluster", CONFIG_ID);
-    const { ok, final = [] } = await this.#ask(
-      nodeId,
-      config ? [...tombstones, config] : tombstones,
-    );
+    const { ok, final } = await this.#ask(nodeId, config ? [...tombstones, config] : tombstones);
     this.#noteFinal(tombstones.filter((_, index) => final[index]));
     return ok[tombstones.length] === false ? [] : ok;
   }
@@ -288,10 +280,8 @@ export class Purge {
         random,
         members.others().filter((one) => one !== target && liveness.isUp(one)),
       );
-      const response = third === undefined ? undefined : await this.#send(third, { keys, target });
-      // 0.4.0 ignores the target, and responds for itself.
-      if (response?.target !== target) throw error;
-      return response;
+      if (third === undefined) throw error;
+      return this.#send(third, { keys, target });
     }
   }
 

@@ -1,6 +1,6 @@
 /**
- * Remembers entries of other nodes that this node could not read, because a newer release has
- * written them. Each may be a reference to data on this node. It is forgotten when a later version
+ * Remembers entries of other nodes that this node could not read, as it may during an upgrade. Each
+ * may be a reference to data on this node. It is forgotten when a later version of the entry
  * arrives, when its sender no longer has it, or when the sender leaves the cluster.
  */
 import { CLUSTER, ENTRY_SCHEMAS, type EntryKind } from "../../domain/index.ts";

@@ -193,14 +193,13 @@ test("chunks of a list that the image lacks are skipped", async () => {
   await (await startCold("cold")).expectPrefetched(3);
 });
 
-test("a request of 0.4.0 gets a list and displaces none, and a wrong project is refused", async () => {
-  await Promise.all([openHolder("a"), net.open("old")]);
+test("a request for a list gets what it has offered, and a wrong project is refused", async () => {
+  await Promise.all([openHolder("a"), net.open("b")]);
   const offer = async (fields: object) => {
     const request = encodeMessage({ v: 1, kind: "start_list", digest: artifact.digest, ...fields });
-    return decodeMessage(startListResponseSchema, await net.request("old", "a", request)).head;
+    return decodeMessage(startListResponseSchema, await net.request("b", "a", request)).head;
   };
-  expect(await offer({ indexes: PYTHON })).toEqual({ v: 1, indexes: PYTHON });
-  expect(await offer({ indexes: SHELL })).toEqual({ v: 1, indexes: PYTHON });
+  expect(await offer({ project: "", indexes: PYTHON })).toEqual({ v: 1, indexes: PYTHON });
   await expect(offer({ project: "a/b" })).rejects.toMatchObject({ code: "wire_invalid" });
 });
 

@@ -7,6 +7,7 @@ import { adviseOnBusybox, adviseOnQemu } from "../../../src/system/package-advic
 import { findQemu } from "../../../src/runtime/qemu/host/host.ts";
 import { type NodeFact, driverAttention, driverFinding } from "../../../src/domain/index.ts";
 import { REDUCED_QEMU, WITHOUT_QEMU_PACKAGE } from "../../support/distributions.ts";
+import { driverFields } from "../../support/node-capabilities.ts";
 
 test.each([
   ["ID=ubuntu\nID_LIKE=debian", "qemu-system-arm", "busybox-static"],
@@ -18,7 +19,10 @@ test.each([
 });
 
 test.each(WITHOUT_QEMU_PACKAGE)("a host with %j is told to use the container", (osRelease) => {
-  const node = { driver: "rootfs", driver_detail: adviseOnQemu(osRelease, "amd64") } as NodeFact;
+  const node = {
+    ...driverFields("rootfs"),
+    driver_detail: adviseOnQemu(osRelease, "amd64"),
+  } as NodeFact;
   const ofNode = [
     node.driver_detail,
     driverFinding(node).fix,

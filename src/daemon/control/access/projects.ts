@@ -9,7 +9,6 @@ import {
   type Project,
   type ProjectRecord,
   type ProjectService,
-  enforcesRestrictions,
   type ChangeProjectRequest,
   type ProjectPolicy,
   assertDriverEnforces,
@@ -30,12 +29,6 @@ export interface Projects extends Pick<ProjectService, "list" | "get" | "create"
   read(name: string): Promise<Project>;
   /** Calls the listener when this node learns of a change. `find` then has the new project. */
   onChange(listener: (name: string) => void): () => void;
-  /**
-   * Refuses a restriction that some member would ignore. Members that are down count too.
-   * @param subject such as `a project's suspension`
-   * @throws AppError upgrade_incomplete
-   */
-  assertEnforced(subject: string): void;
 }
 
 export interface ProjectDeps extends NodeDeps<
@@ -49,7 +42,7 @@ function notFound(name: string): never {
 }
 
 export function createProjects(deps: ProjectDeps): Projects {
-  const { catalog, records, clock, members, nodes } = deps;
+  const { catalog, records, clock, nodes } = deps;
   let byName: ReadonlyMap<string, Project> | undefined;
   catalog.subscribe((entry) => {
     if (findCarriedId("project", entry) !== undefined) byName = undefined;
@@ -65,19 +58,10 @@ export function createProjects(deps: ProjectDeps): Projects {
     const known = all().get(name);
     return known ?? (await records.read("project", name))?.project ?? notFound(name);
   };
-  const assertEnforced = (subject: string): void => {
-    const behind = members
-      .nodes()
-      .filter((id) => id !== nodes.self && !enforcesRestrictions(nodes.get(id)));
-    if (behind.length === 0) return;
-    const text = `${subject} needs this release on all nodes: upgrade ${behind.join(", ")}`;
-    throw new AppError("upgrade_incomplete", text, { meta: { nodes: behind } });
-  };
   const checkPolicy = <T extends ChangeProjectRequest>(given: T, present?: ProjectPolicy): T => {
     const request = normalizePolicy(given, present);
     const policy = toPolicy(request);
     if (policy === undefined) return request;
-    assertEnforced("a project's policy");
     for (const node of nodes.all()) {
       const name = `${node.driver} of node ${node.node_id}`;
       assertDriverEnforces({ name, capabilities: nodeCapabilities(node) }, policy);
@@ -90,7 +74,6 @@ export function createProjects(deps: ProjectDeps): Projects {
     find: (name) => all().get(name),
     get: (name) => all().get(name) ?? notFound(name),
     read,
-    assertEnforced,
     onChange: (listener) =>
       catalog.subscribe((entry) => {
         const name = findCarriedId("project", entry);

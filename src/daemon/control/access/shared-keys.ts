@@ -78,7 +78,7 @@ export function shareIdempotencyKeys(
         isAppError(error, "idempotency_in_progress") || isAppError(error, "peer_unreachable");
       const [cause] = failures;
       if (isAppError(cause) && failures.every(mayPass)) throw cause;
-      // A member of an earlier release cannot tell either.
+      // A member that fails otherwise, such as one that lacks this method, cannot tell either.
       throw new AppError("idempotency_outcome_unknown", undefined, { cause });
     },
     async begin(key, body_hash, address) {

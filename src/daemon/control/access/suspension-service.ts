@@ -123,7 +123,6 @@ export function createSuspensionService(
 
   return {
     async suspend(name, { reason, timeout_s }, { actor, signal }) {
-      projects.assertEnforced("a project's suspension");
       const first = { at: timestampNow(clock), by: actor.slice(0, 256) };
       const project = await update(name, (current) => ({
         ...current,

@@ -15,7 +15,6 @@ import {
   type Owned,
   type RootfsFormat,
 } from "../../../domain/index.ts";
-import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 
 export interface ArtifactSpec {
@@ -33,7 +32,6 @@ export type SpecOwner = Owned &
 
 export interface SpecDeps {
   readonly records: Pick<Records, "get" | "list">;
-  readonly nodes: Pick<Nodes, "all">;
   readonly conversions?: { readonly isEnabled: boolean } | undefined;
 }
 
@@ -80,10 +78,7 @@ const isMadeFrom = ({ build_key, parts = [] }: ArtifactRecord, { buildKey }: Art
   build_key === buildKey || parts.some(({ key }) => key === buildKey.slice(0, PART_KEY_CHARACTERS));
 
 /** Only an on-demand image of which the cluster has no record gets format 2. */
-export function chooseSpec(
-  { records, nodes, conversions }: SpecDeps,
-  input: SpecInput,
-): ArtifactSpec {
+export function chooseSpec({ records, conversions }: SpecDeps, input: SpecInput): ArtifactSpec {
   const { owner, request } = input;
   const specs = [toSpec(input, 1), toSpec(input, 2)] as const;
   const recordedId = records.get("template", owner?.template_id ?? "")?.artifact_id;
@@ -96,11 +91,7 @@ export function chooseSpec(
   }
   const known = specs.find(({ artifactId }) => records.get("artifact", artifactId) !== undefined);
   if (known !== undefined) return known;
-  // Any member may have to convert the image again.
-  const isAllowed =
-    conversions?.isEnabled === true &&
-    nodes.all().every(({ features }) => features?.includes("shared_metadata") === true);
-  if (!isAllowed) return specs[0];
+  if (conversions?.isEnabled !== true) return specs[0];
   for (const { build_key } of records.list("artifact")) {
     const equal = specs.find(({ buildKey }) => buildKey === build_key);
     if (equal !== undefined) return equal;

@@ -49,11 +49,7 @@ export class ImageDrops {
 
   /** Lists the images that can be dropped now or after their use, least recently used first. */
   list(): PulledImage[] {
-    const { nodes, clock } = this.#deps;
-    // A node of 0.4.0 would take a dropped image for lost, and pull it again at once. That harms
-    // nothing, so a node that is down, and may never return, does not count.
-    const up = nodes.all().filter(({ healthy }) => healthy);
-    if (!up.every(({ features }) => features?.includes("dropped_images"))) return [];
+    const { clock } = this.#deps;
     for (const [key, until] of this.#skippedUntil)
       if (until <= clock.monotonic()) this.#skippedUntil.delete(key);
     return listPulledImages(this.#deps).filter((image) => !this.#isSkipped(image));

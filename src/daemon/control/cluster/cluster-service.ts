@@ -130,7 +130,6 @@ export function createClusterService(
    * refused join must leave this node the key that has signed its artifacts.
    */
   const compareRecords = async (token: JoinToken, fingerprints: readonly string[]) => {
-    if (token.compares !== true) return undefined;
     cluster.attach(await deps.connect(readPresharedKey(token), { isAnonymous: true }));
     try {
       return await cluster.admission.compareRecords(token, fingerprints);

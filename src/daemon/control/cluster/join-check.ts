@@ -10,19 +10,20 @@ import type { OwnRecord } from "./own-records.ts";
 interface JoinCheckDeps extends NodeDeps<"nodeId" | "log" | "records"> {
   readonly contents: (nodeId: string) => Promise<NodeContents>;
   readonly listDropped: () => readonly OwnRecord[];
-  /** Asks a member. Undefined if that member's release cannot compare records. */
-  readonly compare: (fingerprints: readonly string[]) => Promise<RecordComparison | undefined>;
+  /** Asks a member. */
+  readonly compare: (fingerprints: readonly string[]) => Promise<RecordComparison>;
 }
 
 const nameSome = (names: readonly string[]): string =>
   names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
 
-function refuseLoss(nodeId: string, lost: readonly OwnRecord[], why: string): AppError {
+function refuseLoss(nodeId: string, lost: readonly OwnRecord[]): AppError {
   const names = nameSome(lost.map(({ name }) => name));
   return new AppError(
     "node_has_templates",
-    `${nodeId} has records of its own, which a join would drop (${names}), and ${why}. Delete ` +
-      "them, or join with discard to drop them (`templatecenter cluster join TOKEN --discard`; " +
+    `${nodeId} has records of its own, which a join would drop (${names}), and the cluster ` +
+      "has no equal records. Delete them, or join with discard to drop them " +
+      "(`templatecenter cluster join TOKEN --discard`; " +
       "snapshots of sandboxes come along). `templatecenter backup FILE --no-volumes " +
       "--no-sandboxes` here and `templatecenter restore FILE --merge` there copy them to the cluster first",
   );
@@ -50,8 +51,6 @@ export async function assertJoinLosesNothing(deps: JoinCheckDeps): Promise<void>
   const compared = deps.listDropped();
   if (compared.length === 0) return;
   const comparison = await deps.compare(compared.map(({ fingerprint }) => fingerprint));
-  if (comparison === undefined)
-    throw refuseLoss(nodeId, compared, "the member runs 0.4.0, which cannot compare records");
   const known = new Set([...comparison.current, ...comparison.former]);
   // Listed again, because this node has taken changes meanwhile.
   const dropped = deps.listDropped();
@@ -63,7 +62,7 @@ export async function assertJoinLosesNothing(deps: JoinCheckDeps): Promise<void>
     ({ kind, fingerprint, templateId }) =>
       !known.has(fingerprint) && !(kind === "job" && templates.has(templateId)),
   );
-  if (lost.length > 0) throw refuseLoss(nodeId, lost, "the cluster has no equal records");
+  if (lost.length > 0) throw refuseLoss(nodeId, lost);
   await assertNothingComesAlong(deps);
   const outdated = dropped.filter(({ fingerprint }) => comparison.former.includes(fingerprint));
   if (outdated.length === 0) return;

@@ -19,7 +19,7 @@ export const storageProtocol = defineProtocol({
   subject: "a question about storage",
   methods: {
     measure: {
-      /** With `needed_bytes`, the node first frees space. A node of 0.4.0 only measures. */
+      /** With `needed_bytes`, the node first frees space. */
       request: z.object({ needed_bytes: z.number().nonnegative().optional() }),
       response: z.looseObject({ storage: storageSchema }),
     },

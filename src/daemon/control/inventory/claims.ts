@@ -26,8 +26,8 @@ export const claimantSchema = z.object({
   key: z.string(),
   node_id: z.string(),
   sandbox_id: z.string().optional(),
-  /** The request that creates the object may still fail. 0.4.0 neither sends nor reads this. */
-  is_pending: z.boolean().optional(),
+  /** The request that creates the object may still fail. */
+  is_pending: z.boolean(),
 });
 export type Claimant = z.infer<typeof claimantSchema>;
 
@@ -69,7 +69,7 @@ export interface Claim extends ClaimOptions {
 }
 
 const toPending = (key: string, node_id: string): Claimant => ({ key, node_id, is_pending: true });
-const isSettled = ({ is_pending }: Claimant): boolean => is_pending !== true;
+const isSettled = ({ is_pending }: Claimant): boolean => !is_pending;
 
 export class Claims {
   readonly #deps: ClaimDeps;

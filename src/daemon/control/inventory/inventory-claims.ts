@@ -33,32 +33,6 @@ export function createInventoryClaims(deps: InventoryClaimDeps) {
   return { sandboxes, volumes };
 }
 
-/** Adds `is_pending` to a response of 0.4.0, which lists a claim without the id of a sandbox. */
-export function completeSandboxClaimants(holders: readonly Claimant[]): Claimant[] {
-  const isClaimed = ({ key, node_id }: Claimant): boolean =>
-    holders.some(
-      (one) => one.key === key && one.node_id === node_id && one.sandbox_id === undefined,
-    );
-  return holders.map((one) => ({ ...one, is_pending: one.is_pending ?? isClaimed(one) }));
-}
-
-/**
- * Adds `is_pending` to a response of 0.4.0, which lists a claim like a volume.
- * @param hasVolume asks the node that has responded
- */
-export async function completeVolumeClaimants(
-  holders: readonly Claimant[],
-  nodeId: string,
-  hasVolume: () => Promise<boolean>,
-): Promise<Claimant[]> {
-  const isUnclear = holders.some((one) => one.node_id === nodeId && one.is_pending === undefined);
-  const exists = isUnclear && (await hasVolume().catch(() => false));
-  return holders.map((one) => ({
-    ...one,
-    is_pending: one.is_pending ?? !(exists && one.node_id === nodeId),
-  }));
-}
-
 function toTakenError(
   kind: "sandbox" | "volume",
   claimant: Claimant,

@@ -17,7 +17,7 @@ const MAX_PART_BYTES = 131_072;
 export const openRequestSchema = z.object({
   key: z.string(),
   read_only: z.boolean(),
-  /** Starts no temporary guest. Release 0.5.0 ignores this. */
+  /** Starts no temporary guest. */
   is_optional: z.boolean().optional(),
   /** Offers files for an empty volume. The paths in `skip` are other mounts inside the folder. */
   fill: z.object({ skip: z.array(z.string()), subpath: z.string().optional() }).optional(),

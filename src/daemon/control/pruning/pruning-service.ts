@@ -85,11 +85,9 @@ async function askNodes<T>(
 ) {
   const results: T[] = [];
   const unanswered: PruneReport["unanswered"] = [];
-  const requests = nodes.all().map(async ({ node_id, features }) => {
+  const requests = nodes.all().map(async ({ node_id }) => {
     try {
       if (!isUp(node_id)) throw new AppError("peer_unreachable", "the node is down");
-      if (features?.includes("pruning") !== true)
-        throw new AppError("wrong_status", "the node runs an earlier release: upgrade it");
       results.push(await ask(node_id));
     } catch (error) {
       const reason = project === undefined ? errorText(error) : "the node is unavailable";

@@ -17,11 +17,7 @@ const WAIT_MS = { usual: 1_000, full: 15_000 };
 async function makeRoom({ nodes, isUp, diskRpc }: RoomDeps): Promise<string[]> {
   const full = (await diskRpc.makeRoom(nodes.self)) ? [nodes.self] : [];
   const timeoutMs = full.length > 0 ? WAIT_MS.full : WAIT_MS.usual;
-  const others = nodes
-    .all()
-    .filter(
-      ({ node_id: id, features }) => id !== nodes.self && isUp(id) && features?.includes("pruning"),
-    );
+  const others = nodes.all().filter(({ node_id }) => node_id !== nodes.self && isUp(node_id));
   await Promise.allSettled(
     others.map(async ({ node_id }) => {
       if (await diskRpc.makeRoom(node_id, { timeoutMs })) full.push(node_id);

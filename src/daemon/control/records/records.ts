@@ -124,7 +124,7 @@ export const holdBackNewKinds = (
       .filter(({ record_level = 1 }) => record_level < levels[kind])
       .map(({ node_id }) => node_id);
     if (behind.length === 0) return registers.update(kind, ...rest);
-    const text = `${kind} records need this release on every node; not upgraded: ${behind.join(", ")}`;
+    const text = `${kind} records need an upgrade of every node; not upgraded: ${behind.join(", ")}`;
     return Promise.reject(new AppError("upgrade_incomplete", text, { meta: { nodes: behind } }));
   },
 });

@@ -61,7 +61,6 @@ export function withForwarding(
           const request = { to, protocol, body, timeout_ms: timeoutMs };
           return await client.call(third, "send", request, { ...options, timeoutMs });
         } catch (error) {
-          // Also the error for a member of 0.4.0, which lacks this protocol.
           if (!isAppError(error, "peer_unreachable")) throw error;
         }
       }

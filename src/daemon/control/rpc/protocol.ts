@@ -1,7 +1,7 @@
 /**
  * Describes requests between members. A method is a name and two schemas. A request is the JSON
  * object `{ v: 1, what: NAME, …fields }`, and its response is `{ v: 1, …fields }`. Both sides
- * ignore unknown fields, so later releases can add some. An unknown method gets `wire_invalid`.
+ * ignore unknown fields, so an upgrade can add some. An unknown method gets `wire_invalid`.
  */
 import { z } from "zod";
 import type { Transport } from "../../../gossip/index.ts";
@@ -22,7 +22,7 @@ interface ProtocolSpec<Methods extends RpcMethods> {
   /** Names an invalid request in the error that is sent back. */
   readonly subject: string;
   readonly methods: Methods;
-  /** Fields that the released form of the protocol lacks. Without `what` there is one method. */
+  /** Fields that this protocol's messages lack. Without `what` there is one method. */
   readonly omits?: { readonly what?: true; readonly responseVersion?: true };
 }
 

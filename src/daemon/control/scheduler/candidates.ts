@@ -22,7 +22,6 @@ import {
   startsOnDemand,
   isTooOld,
   waitsForKvm,
-  enforcesRestrictions,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -95,7 +94,6 @@ export class Candidates {
       isCold,
       lacksArchitecture: runsArchitecture(fact, needed) ? undefined : needed,
       isTooOld: isTooOld(fact),
-      ignoresRestrictions: !enforcesRestrictions(fact),
       projectRefusal: findProjectRefusal(fact, needed),
       isEmulated: needed !== getPreferredArchitecture(fact),
       yieldsToKvm: this.#hasAnyKvm() && lacksKvm(fact, needed),

@@ -1,37 +1,24 @@
-/** Keeps a start from the members that do not know its fields, or give them another meaning. */
+/** Keeps a start from the members that are not upgraded, if they would misread its fields. */
 import {
-  AppError,
+  type MemberRelease,
   type RunSandboxRequest,
   type SandboxRequest,
-  assertChangesRules,
-  changesRules,
+  assertUpgraded,
+  isUpgraded,
   listRuleSets,
   toGuestNetwork,
 } from "../../../domain/index.ts";
 
-export type ListMembers = () => readonly {
-  readonly node_id: string;
-  readonly features?: readonly string[] | undefined;
-}[];
+export type ListMembers = () => readonly MemberRelease[];
 
 /** A sandbox may move to any member. @throws AppError upgrade_incomplete */
 export function assertFieldsKnown(
-  { guest, mounts = [], hide_localhost }: RunSandboxRequest,
+  { hide_localhost }: RunSandboxRequest,
   template: SandboxRequest | undefined,
   listMembers: ListMembers,
 ): void {
-  const assertFeature = (feature: string, subject: string): void => {
-    const nodes = listMembers().flatMap(({ node_id, features }) =>
-      features?.includes(feature) ? [] : node_id,
-    );
-    if (nodes.length === 0) return;
-    const text = `${subject} needs this release on all nodes: upgrade ${nodes.join(", ")}`;
-    throw new AppError("upgrade_incomplete", text, { meta: { nodes } });
-  };
-  if (guest?.mac_address !== undefined) assertFeature("mac_addresses", "a MAC address");
-  if (mounts.some(({ subpath }) => subpath !== undefined)) assertFeature("subpaths", "a subpath");
   if (hide_localhost !== undefined || template?.hide_localhost === true)
-    assertFeature("hidden_localhost", "hiding the guest's loopback");
+    assertUpgraded(listMembers(), "hiding the guest's loopback");
 }
 
 interface RuledStart {
@@ -42,7 +29,7 @@ interface RuledStart {
   readonly among: readonly string[] | undefined;
 }
 
-/** 0.5.0 would take the request's rules in place of the template's, and refuses the new fields. */
+/** A member that is not upgraded would take the request's rules in place of the template's. */
 function needsRuleChanges({ request: { network, egress }, template = {} }: RuledStart): boolean {
   if ((network?.replace ?? network?.remove ?? egress?.replace) !== undefined) return true;
   const hasHttpRules = (template.egress?.rules?.[0] ?? template.egress?.proxy) !== undefined;
@@ -62,14 +49,13 @@ export function limitToRuleChangers(
   const { nodeId, among } = start;
   if (!needsRuleChanges(start)) return among;
   const members = listMembers();
-  if (members.every(changesRules)) return among;
+  if (members.every(isUpgraded)) return among;
   const wanted = members.filter(({ node_id }) =>
     nodeId === undefined ? (among?.includes(node_id) ?? true) : node_id === nodeId,
   );
-  const [first] = wanted;
-  if (first !== undefined && !wanted.some(changesRules)) assertChangesRules(first);
+  if (!wanted.some(isUpgraded)) assertUpgraded(wanted, "adding to a template's rules");
   return members
-    .filter(changesRules)
+    .filter(isUpgraded)
     .map(({ node_id }) => node_id)
     .filter((id) => among?.includes(id) ?? true);
 }

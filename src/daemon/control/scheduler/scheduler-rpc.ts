@@ -35,7 +35,7 @@ const contextSchema = z.object({
   caller: z
     .looseObject({
       actor: word,
-      /** A role that only later releases know counts as no role. */
+      /** A role that this node does not know counts as no role. */
       role: z.enum(ROLES).optional().catch(undefined),
       token_id: word.optional(),
       templates: z.array(word).optional(),

@@ -32,7 +32,6 @@ import {
   readPlatform,
   sampleNodes,
   withoutFields,
-  isRestricted,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Candidates } from "./candidates.ts";
@@ -209,7 +208,6 @@ export class Scheduler {
       needs: {
         capabilities: neededCapabilities(request, options),
         isOfProject: project !== undefined,
-        isRestricted: project !== undefined && isRestricted(this.#deps.projects.find(project)),
         labels: node_labels,
         nodeId,
         among,

@@ -7,7 +7,7 @@ import {
   AppError,
   STORAGE_FIELDS,
   pickFields,
-  assertChangesRules,
+  assertUpgraded,
   assertCommit,
   assertNoOther,
   assertNodeCapability,
@@ -60,7 +60,8 @@ export async function submitCommit(
   const node_id = await nodeOfSandbox(deps, request.sandbox_id);
   const node = nodes.get(node_id);
   assertNodeCapability(node, "commit");
-  if (node && request.create_request?.cube_network_config) assertChangesRules(node);
+  if (node && request.create_request?.cube_network_config)
+    assertUpgraded([node], "adding to a sandbox's rules");
   assertWritable(node_id, await findStorageForWrite(deps, node));
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);

@@ -29,7 +29,7 @@ export interface ClusterNeedsDeps extends NodeDeps<"nodeId"> {
   readonly sandboxes: { listByVolume(key?: string): readonly SandboxInfo[] };
   /** Other members. */
   readonly others: () => readonly string[];
-  /** False for a member that has been down since it ran 0.3.0: its inventory names no volumes. */
+  /** False for a member whose stored inventory is too old to name the volumes of its sandboxes. */
   readonly publishesNeeds: (nodeId: string) => boolean;
   /** Lists at least the node's sandboxes that need the volume, or without a key any volume. */
   readonly fetchSandboxes: (nodeId: string, key?: string) => Promise<readonly SandboxInfo[]>;

@@ -280,8 +280,6 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         const what = `volume ${name} exists: its node is lost, and other nodes have copies`;
         throw new AppError("volume_already_exists", what);
       }
-      // A node of 0.4.0 takes a claim for a volume, so a node without space makes no claim.
-      if (inventory.findVolumes(key).length === 0) await deps.space.assertWritable();
       const createClaimed = async () => {
         await deps.space.assertWritable();
         const demand = { holdings: [volumeHolding({ name, size_bytes })] };

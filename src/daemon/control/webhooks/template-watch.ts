@@ -1,6 +1,6 @@
 /**
  * Observes templates, snapshots and builds in this node's catalog. Every node does so, whichever
- * has made the change: it may be dead by now, or run a release without webhooks.
+ * has made the change: it may be dead by now.
  */
 import {
   CLUSTER,

@@ -3,7 +3,7 @@
  * node trusts this one, which has checked the caller.
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { assertChangesRules, isAppError } from "../../../domain/index.ts";
+import { assertUpgraded, isAppError } from "../../../domain/index.ts";
 import { requestMember } from "./client.ts";
 import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
@@ -71,8 +71,10 @@ export async function relayToNode(
   const nodes = [found ?? []].flat();
   if (nodes.length === 0) return undefined;
   leave?.();
-  if (routePolicy(c).changesRules === true)
-    for (const node of nodes) assertChangesRules(services.nodes.get(node));
+  if (routePolicy(c).changesRules === true) {
+    const facts = nodes.map((nodeId) => services.nodes.get(nodeId));
+    assertUpgraded(facts, "adding to a sandbox's rules");
+  }
   c.set("passedOn", true);
   const clientGone = new AbortController();
   outgoing.once("close", () => clientGone.abort());

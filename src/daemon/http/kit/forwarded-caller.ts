@@ -3,7 +3,7 @@ import { z } from "zod";
 import { AppError, ROLES, type Caller } from "../../../domain/index.ts";
 import { CALLER_HEADER, type AppContext } from "./ports.ts";
 
-/** A role that only later releases know counts as no role. */
+/** A role that this node does not know counts as no role. */
 const roleSchema = z.enum(ROLES).optional().catch(undefined);
 
 const schema = z.looseObject({

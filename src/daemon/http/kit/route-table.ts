@@ -68,7 +68,7 @@ interface Handling {
   readonly takesVolumeToken?: true;
   /** The route deletes its sandbox or volume. While the target's node is down, any node does that. */
   readonly deletesTarget?: true;
-  /** The route adds to a sandbox's rules, which a node of 0.5.0 would replace instead. */
+  /** The route adds to a sandbox's rules, which a node that is not upgraded would replace. */
   readonly changesRules?: true;
 }
 

@@ -36,6 +36,7 @@ function publicFact(node: NodeFact): NodeFact {
     driver: node.driver,
     driver_capabilities: node.driver_capabilities,
     features: node.features,
+    record_level: node.record_level,
     driver_detail: "",
     guest_image_version: node.guest_image_version,
     agent_version: node.agent_version,

@@ -74,32 +74,12 @@ export const formatCapabilities = (capabilities: DriverCapabilities): string[] =
 type Node = Pick<NodeFact, "driver" | "driver_capabilities">;
 
 /**
- * Reads the capabilities from a node's fact. Nodes of 0.1.0 publish none, so theirs follow from the
- * driver's name. Where that leaves doubt, the capability counts as present: such a node refuses the
- * operation itself.
+ * Reads the capabilities from a node's fact. Without a list they all count as present, because the
+ * node itself refuses what its driver cannot do.
  */
-export function nodeCapabilities({ driver, driver_capabilities: names }: Node): DriverCapabilities {
-  if (names !== undefined) {
-    return toCapabilities(DRIVER_CAPABILITIES.filter((name) => names.includes(wireName(name))));
-  }
-  const common = ["snapshot", "rollback", "transfer"] as const;
-  if (driver === "rootfs") return toCapabilities([...common, "pause", "fork", "commit"]);
-  if (driver !== "exec") {
-    const later = {
-      restart: false,
-      restartPolicy: false,
-      diskSync: false,
-      rateLimits: false,
-      bootSnapshot: false,
-      sleep: false,
-      onDemand: false,
-      baseSnapshot: false,
-      resize: false,
-      move: false,
-    };
-    return { ...toCapabilities(DRIVER_CAPABILITIES), ...later };
-  }
-  return toCapabilities([...common, "runsGuests", "isolation", "networkRules", "guestAccess"]);
+export function nodeCapabilities({ driver_capabilities: names }: Node): DriverCapabilities {
+  if (names === undefined) return toCapabilities(DRIVER_CAPABILITIES);
+  return toCapabilities(DRIVER_CAPABILITIES.filter((name) => names.includes(wireName(name))));
 }
 
 /** @param driver its name, and the node if that may be another one */

@@ -3,8 +3,7 @@ import { AppError } from "../../base/errors.ts";
 import type { RuntimeDriver } from "./runtime-driver.ts";
 
 /**
- * Waits for the driver's trial boot. Nodes of 0.3.0 do not know that a member waits for KVM, and
- * the facts of others may be outdated.
+ * Waits for the driver's trial boot, because the sender may have an outdated fact of this node.
  * @throws AppError driver_unavailable
  */
 export async function assertStartsGuests(

@@ -61,7 +61,7 @@ function isUsable(subnet: string): boolean {
     size >= 4 &&
     size <= 2 ** 24 &&
     !RESERVED.some((one) => subnetsOverlap(one, subnet)) &&
-    // Nodes with 0.3.0 assign the first addresses, whichever those are.
+    // The gateway and the first members have the first addresses.
     !contains(OUTGOING_SUBNET, first)
   );
 }
@@ -289,7 +289,7 @@ export function chooseSubnet(name: string, others: readonly NetworkRecord[]): st
 /** Returns the chosen address if it is free, or else the first free address of the range. */
 function findFreeAddress(network: NetworkRecord, used: readonly string[], chosen?: string) {
   const { subnet, ip_range = subnet, reserved = {}, members } = network;
-  // A member may ask for the first address, as in 0.3.0. But in a container with a published port,
+  // A member may ask for the first address. But in a container with a published port,
   // that address leads back to the container, unless a member had it before.
   const mayTakeFirst =
     chosen !== undefined &&

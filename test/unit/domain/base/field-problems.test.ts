@@ -37,17 +37,6 @@ test("a client's names replace the field, and the fields that its problem mentio
   });
 });
 
-test("the pointer and zod's wording from a daemon of 0.3.0 are replaced", () => {
-  const errors = [
-    { pointer: "/main/user", detail: "too big: expected string to have <=9 characters" },
-  ];
-  const message = `the request body is not valid: /main/user ${errors[0]!.detail}`;
-  const error = new AppError("invalid_request", message, { meta: { errors } });
-  expect(renameFields(error, { main: "" })).toMatchObject({
-    message: "user must have at most 9 characters",
-  });
-});
-
 test("a message that is a sentence of its own stays", () => {
   const errors = [{ pointer: "/node_ids", detail: "is empty" }];
   const error = new AppError("invalid_request", "name the nodes", { meta: { errors } });

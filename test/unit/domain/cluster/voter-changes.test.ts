@@ -153,8 +153,6 @@ test("nodes that count lost members differently do not undo each other's changes
   expect(nextVoters(toMembers([UP, UP, UP, UP, SILENT]), ["a", "b", "c"])).toBeUndefined();
   const members = toMembers([UP, UP, UP, UP, LOST]);
   expect(settle(members, names(members))).toHaveLength(3);
-  const mixed = members.map((one) => ({ ...one, countsLostMembers: one.nodeId === "a" }));
-  expect(settle(mixed, names(members))).toEqual(["a", "b", "c", "d"]);
 });
 
 test("a majority must be connected, and able to read the current voters", () => {

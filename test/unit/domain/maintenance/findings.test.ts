@@ -9,6 +9,7 @@ import {
 } from "../../../../src/domain/maintenance/findings.ts";
 import type { NodeFact } from "../../../../src/domain/index.ts";
 import { aCluster, aLoneNode } from "../../../support/fake-http-service.ts";
+import { driverFields } from "../../../support/node-capabilities.ts";
 
 describe("what doctor reports about a cluster", () => {
   test("a single node is healthy", () => {
@@ -135,7 +136,7 @@ describe("what doctor reports about the driver", () => {
   });
   test("it does not advise to install QEMU where no sandbox can run", () => {
     const driver_detail = "sandboxes need an x86-64 host, not arm64";
-    const finding = driverFinding({ driver: "rootfs", driver_detail } as NodeFact);
+    const finding = driverFinding({ ...driverFields("rootfs"), driver_detail } as NodeFact);
     expect(finding).toEqual({
       check: "driver",
       result: "warn",

@@ -16,6 +16,7 @@ import {
   type ReplicaStatus,
 } from "../../../../src/domain/index.ts";
 import { aSnapshot, aSnapshotJob } from "../../../support/fake-snapshots.ts";
+import { driverFields } from "../../../support/node-capabilities.ts";
 
 const versions = { guest_image_version: "g1", agent_version: "a1", kernel_version: "k1" };
 const MACHINE = { machine: "q35", qemu: "9.1" };
@@ -26,7 +27,7 @@ const node = (node_id: string, more: Partial<NodeFact> = {}): NodeFact =>
     node_ip: `10.0.0.${node_id.charCodeAt(0)}`,
     healthy: true,
     drained: false,
-    driver: "qemu",
+    ...driverFields(more.driver ?? "qemu"),
     ...versions,
     versions_extra: MACHINE,
     storage: { mode: "healthy", usage_pct: 10, total_bytes: 1e9, free_bytes: 1e8 },

@@ -43,7 +43,7 @@ it("draws only among the allowed nodes", () => {
 
 it("moves nothing to a member that is too old, and does not judge a stopped member's release", () => {
   const move = { hasVolumes: false, labels: {}, scope: [] };
-  const old = aNode({ driver_capabilities: ["move"], features: FEATURES.slice(0, 4) });
+  const old = aNode({ driver_capabilities: ["move"], record_level: 4, features: ["handovers"] });
   expect(findMoveObstacle(old, move)?.message).toContain("runs 0.4.0 or earlier");
   expect(findMoveObstacle({ ...old, healthy: false }, move)?.code).toBe("peer_unreachable");
   expect(findMoveObstacle({ ...old, features: [...FEATURES] }, move)).toBeUndefined();

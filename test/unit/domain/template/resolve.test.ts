@@ -11,6 +11,7 @@ import {
   type SandboxRequest,
   type TemplateRecord,
 } from "../../../../src/domain/index.ts";
+import { driverFields } from "../../../support/node-capabilities.ts";
 
 const node = (id: string, change: Partial<NodeFact> = {}): NodeFact => ({
   node_id: id,
@@ -21,7 +22,7 @@ const node = (id: string, change: Partial<NodeFact> = {}): NodeFact => ({
   started_at: "",
   healthy: true,
   drained: false,
-  driver: "qemu",
+  ...driverFields("qemu"),
   driver_detail: "",
   guest_image_version: "g1",
   agent_version: "a1",

@@ -1,6 +1,12 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
-import { createAdmission } from "../../../../src/gossip/members/admission.ts";
+import { FEATURES, RECORD_LEVEL } from "../../../../src/domain/index.ts";
+import type { Transport } from "../../../../src/gossip/index.ts";
+import {
+  decodeAdmission,
+  encodeAdmission,
+} from "../../../../src/gossip/members/admission-messages.ts";
+import { createAdmission, requestSchema } from "../../../../src/gossip/members/admission.ts";
 import { decodeJoinToken } from "../../../../src/gossip/members/join-token.ts";
 import { hostDeps, Net, sharedRegisters } from "../../../support/fake-net-membership.ts";
 
@@ -66,15 +72,52 @@ test("names the reason: expired or revoked token, name taken, or clock skew", as
   expect(await join()).toBe("join_token_revoked");
 });
 
+/** Makes the host's requests look like those of a release that has level 4. */
+function sendAsLevel4({ transport }: { transport: Transport }, features: readonly string[]): void {
+  const request = transport.request.bind(transport);
+  transport.request = (to, protocol, bytes, options) => {
+    const body = { ...decodeAdmission(requestSchema, bytes), record_level: 4, features };
+    return request(to, protocol, encodeAdmission(body), options);
+  };
+}
+
 test("a node of 0.4.0 cannot join, learns how to upgrade, and uses up no token", async () => {
-  const { host, first, token, run } = await setUp();
+  const { host, token, run } = await setUp();
   const [old, current] = [host("b"), host("c")];
-  first.transport.hasProtocol = async (peer) => peer !== old.self.peerId;
+  sendAsLevel4(old, ["handovers"]);
   expect((await run(old.admission.join(token, old.self))).error).toMatchObject({
     code: "cluster_mismatch",
     message: expect.stringMatching(/node b runs 0.4.0 or earlier.*0.5.0 first.*together/) as string,
   });
   expect((await run(current.admission.join(token, current.self))).error).toBeUndefined();
+});
+
+test("a node does not join through a member of 0.4.0", async () => {
+  const { host, token, run } = await setUp();
+  const b = host("b");
+  b.transport.hasProtocol = async () => false;
+  expect((await run(b.admission.join(token, b.self))).error).toMatchObject({
+    code: "upgrade_incomplete",
+    message: expect.stringContaining("the join token runs 0.4.0 or earlier") as string,
+  });
+});
+
+test("a node of 0.5.0 joins only while another member still runs 0.5.0", async () => {
+  const { host, first, token, run } = await setUp(2);
+  const [member, late] = [host("b"), host("c")];
+  await run(member.admission.join(token, member.self));
+  sendAsLevel4(late, FEATURES);
+  const value = { record_level: RECORD_LEVEL as number, features: FEATURES };
+  Object.assign(first.catalog, { get: () => ({ value }) });
+  Object.assign(first.members, { others: () => ["b"] });
+  expect((await run(late.admission.join(token, late.self))).error).toMatchObject({
+    code: "upgrade_incomplete",
+    message: expect.stringContaining(
+      "joining an upgraded cluster needs 0.6.0: upgrade c",
+    ) as string,
+  });
+  value.record_level = 4;
+  expect((await run(late.admission.join(token, late.self))).error).toBeUndefined();
 });
 
 test("a node that others cannot reach refuses to create a token, and says what to do", async () => {

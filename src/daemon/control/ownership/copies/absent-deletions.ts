@@ -122,21 +122,18 @@ export class AbsentDeletions {
     return this.#isUp(item.node_id) || isTakenOver ? undefined : item;
   }
 
-  /** A takeover rescues a sandbox's volumes, and also works for an owner that runs 0.4.0. */
+  /** A takeover rescues a sandbox's volumes. */
   #needsTakeover(record: OwnerRecord): boolean {
-    const { saved, node_id } = record;
+    const { saved } = record;
     if (saved === undefined || !mayTakeOver(record)) return false;
     if (!saved.holders.some((one) => !isNodeHolder(one) || this.#isUp(one))) return false;
-    return saved.volumes.length > 0 || !this.#obeys(node_id);
+    return saved.volumes.length > 0;
   }
 
   #isUp(nodeId: string): boolean {
     const { nodes, isUp } = this.#deps;
     return nodeId === nodes.self || (nodes.isMember(nodeId) && isUp(nodeId));
   }
-
-  #obeys = (nodeId: string): boolean =>
-    this.#deps.nodes.get(nodeId)?.features?.includes("absent_deletions") === true;
 
   /** A volume outlives its sandbox, so its last copy must not go with the sandbox's checkpoint. */
   #assertNoVolumeLost(
@@ -163,11 +160,8 @@ export class AbsentDeletions {
     item: InventoryItem,
     check?: (record: OwnerRecord | undefined) => void,
   ): Promise<readonly string[]> {
-    const { owners, nodes, clock, log } = this.#deps;
+    const { owners, nodes, log } = this.#deps;
     const { node_id, move_count: epoch = 0 } = item;
-    if (nodes.isMember(node_id) && !this.#obeys(node_id))
-      throw refusal(item, "that node runs an earlier release, which would undo the deletion");
-    const deletion = { by: nodes.self, at: timestampNow(clock) };
     let holders: readonly string[] = [];
     await owners
       .update(itemRecordId(item), (record) => {
@@ -179,7 +173,7 @@ export class AbsentDeletions {
           );
         check?.(record);
         holders = record?.saved?.holders ?? [];
-        return markDeleted(record, { node_id, epoch }, deletion);
+        return markDeleted(record, { node_id, epoch }, nodes.self);
       })
       .catch((error: unknown) => {
         if (!isAppError(error, "no_quorum")) throw error;
@@ -226,7 +220,7 @@ export class AbsentDeletions {
   ): Promise<void> {
     const { client, members } = this.#deps;
     const record_id = itemRecordId(item);
-    const others = members.others().filter((id) => this.#isUp(id) && this.#obeys(id));
+    const others = members.others().filter((id) => this.#isUp(id));
     await Promise.allSettled([
       ...others.map((id) => client.call(id, "deleted", { record_id, from: members.self, ended })),
       ...holders

@@ -14,7 +14,6 @@ import {
   qualifiedName,
   volumeKey,
   type InventoryItem,
-  isRestricted,
 } from "../../../../domain/index.ts";
 import { itemRecordId, type SavedRecord, type SubjectKind } from "../../inventory/saved-index.ts";
 import { compareByKvm, filterNodes, orderNodes } from "../moves/choose-target.ts";
@@ -170,9 +169,6 @@ export class Takeovers implements WorkKind {
     const needs = {
       driver: subject.sandbox && driver.name,
       hasVolumes: subject.volumes.length > 0,
-      isRestricted: isRestricted(
-        this.#deps.records.get("project", subject.sandbox?.info.project ?? "")?.project,
-      ),
       hidesLocalhost: subject.sandbox?.info.hide_localhost,
       labels: {},
       scope: [],

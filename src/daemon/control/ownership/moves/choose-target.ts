@@ -16,7 +16,6 @@ import {
   leastLoaded,
   reaches,
   templateScope,
-  isRestricted,
 } from "../../../../domain/index.ts";
 import type { MovesDeps } from "./deps.ts";
 import type { MoveSubject } from "./move-rpc.ts";
@@ -51,7 +50,6 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     isWanted: order.isWanted,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),
     isOfProject: info?.project !== undefined,
-    isRestricted: isRestricted(deps.records.get("project", info?.project ?? "")?.project),
     hidesLocalhost: info?.hide_localhost,
     labels: (isForced ? undefined : info?.node_labels) ?? {},
     scope: templateScope(template),

@@ -30,11 +30,7 @@ import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
 import type { Nodes } from "../../records/nodes.ts";
 import type { Records } from "../../records/records.ts";
 import { claimantSchema, type ClaimOptions, type Claimant } from "../../inventory/claims.ts";
-import {
-  completeSandboxClaimants,
-  completeVolumeClaimants,
-  createInventoryClaims,
-} from "../../inventory/inventory-claims.ts";
+import { createInventoryClaims } from "../../inventory/inventory-claims.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import { trackReportedIds } from "../../inventory/reported-ids.ts";
 import {
@@ -270,13 +266,11 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       sandbox: keys[0] ?? "",
       claim: keys,
     });
-    return completeSandboxClaimants(holders);
+    return holders;
   };
   const claimVolumeOn = async (nodeId: string, name: string): Promise<Claimant[]> => {
     const { holders = [] } = await client.call(nodeId, "volumes", { name, claim: true });
-    const hasVolume = async () =>
-      (await client.call(nodeId, "volumes", { name })).volumes.length > 0;
-    return completeVolumeClaimants(holders, nodeId, hasVolume);
+    return holders;
   };
 
   return {

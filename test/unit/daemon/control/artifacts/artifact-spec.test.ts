@@ -5,9 +5,7 @@ import {
   type SpecOwner,
 } from "../../../../../src/daemon/control/artifacts/artifact-spec.ts";
 import {
-  FEATURES,
   PART_KEY_CHARACTERS,
-  type NodeFact,
   type CreateFromImageRequest,
 } from "../../../../../src/domain/index.ts";
 
@@ -16,7 +14,7 @@ interface Case {
   readonly template?: Record<string, object>;
   readonly request?: Partial<CreateFromImageRequest>;
   readonly owner?: SpecOwner;
-  /** False if a member runs 0.4.0. */
+  /** False if the node converts no image on demand. */
   readonly isAllowed?: boolean;
 }
 
@@ -25,10 +23,8 @@ function choose({ request, owner, isAllowed = true, ...stored }: Case) {
     get: (kind: keyof typeof stored, id: string) => stored[kind]?.[id],
     list: (kind: keyof typeof stored) => Object.values(stored[kind] ?? {}),
   } as unknown as SpecDeps["records"];
-  const other = FEATURES.filter((name) => isAllowed || name !== "shared_metadata");
-  const nodes = { all: () => [{ features: [...FEATURES] }, { features: other }] as NodeFact[] };
   return chooseSpec(
-    { records, nodes, conversions: { isEnabled: true } },
+    { records, conversions: { isEnabled: isAllowed } },
     {
       imageDigest: `sha256:${"0".repeat(64)}`,
       request: { source_image_ref: "app", writable_layer_size: "1Gi", on_demand: true, ...request },

@@ -67,9 +67,8 @@ describe("an id or name", () => {
     expect(await Promise.allSettled([a, b])).toMatchObject([{ value: {} }, { reason: taken }]);
   });
 
-  it("is not called taken for a start or a claim on a node of 0.4.0", async () => {
+  it("is not called taken for a start or a claim on another node", async () => {
     const net = await InventoryNet.make("a", "b");
-    net.released.add("b");
     const [a, b] = [net.node("a"), net.node("b")];
     const startTwice = () => {
       b.put({ sandbox_id: "one", name: "web" });

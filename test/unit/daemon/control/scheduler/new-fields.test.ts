@@ -4,19 +4,14 @@ import {
   assertFieldsKnown,
   limitToRuleChangers,
 } from "../../../../../src/daemon/control/scheduler/new-fields.ts";
-import { FEATURES } from "../../../../../src/domain/index.ts";
+import { RECORD_LEVEL } from "../../../../../src/domain/index.ts";
 
-const upgraded = [{ node_id: "a", features: FEATURES }];
-const mixed = [...upgraded, { node_id: "b", features: ["handovers"] }];
-const mount = { name: "data", path: "/data" };
-const plain = { template_id: "web", mounts: [mount] };
+const upgraded = [{ node_id: "a", record_level: RECORD_LEVEL }];
+const mixed = [...upgraded, { node_id: "b", record_level: RECORD_LEVEL - 1 }];
+const plain = { template_id: "web" };
 
-test.each([
-  { guest: { mac_address: "02:42:ac:11:00:02" } },
-  { mounts: [{ ...mount, subpath: "app" }] },
-  { hide_localhost: true },
-])("%j is refused until all members are upgraded", (fields) => {
-  const request = { ...plain, ...fields };
+test("hiding the loopback is refused until all members are upgraded", () => {
+  const request = { ...plain, hide_localhost: true };
   expect(() => assertFieldsKnown(request, {}, () => mixed)).toThrow(/upgrade b$/);
   expect(() => assertFieldsKnown(request, {}, () => upgraded)).not.toThrow();
   expect(() => assertFieldsKnown(plain, {}, () => mixed)).not.toThrow();
@@ -45,5 +40,5 @@ test.each([
   expect(limitToRuleChangers(start, () => upgraded)).toBeUndefined();
   const onOldNode = expect(() => limitToRuleChangers({ ...start, nodeId: "b" }, () => mixed));
   if (expected === undefined) onOldNode.not.toThrow();
-  else onOldNode.toThrow("node b runs a release that would drop the present rules");
+  else onOldNode.toThrow("adding to a template's rules needs 0.6.0: upgrade b");
 });

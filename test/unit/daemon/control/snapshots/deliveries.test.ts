@@ -9,6 +9,7 @@ import { AppError, type NodeFact, type ReplicaStatus } from "../../../../../src/
 import { realClock } from "../../../../support/real-clock.ts";
 import { CONTEXT, NODE, startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 import { waitFor } from "../../../../support/storage.ts";
+import { driverFields } from "../../../../support/node-capabilities.ts";
 
 const VERSIONS = { guest_image_version: "g", agent_version: "a", kernel_version: "k" };
 const STORAGE = { mode: "healthy", usage_pct: 10, total_bytes: 1e9, free_bytes: 1e9 };
@@ -25,7 +26,7 @@ const createFact = (node_id: string): NodeFact =>
     node_ip: "",
     healthy: true,
     drained: false,
-    driver: "rootfs",
+    ...driverFields("rootfs"),
     ...VERSIONS,
     versions_extra: {},
     storage: STORAGE,

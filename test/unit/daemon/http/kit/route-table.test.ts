@@ -200,7 +200,7 @@ test("listeners find uploads by method and path, also those of the page", () => 
 test.each(["network", "egress"])(
   "a change of %s rules goes to no node that would replace them",
   async (part) => {
-    const { send, forwardedTo } = withUseToken(aNode({ features: ["project_restrictions"] }));
+    const { send, forwardedTo } = withUseToken(aNode({ record_level: 4 }));
     expect(await send("PUT", `/v1/sandboxes/sb-remote/${part}`)).toBe(409);
     expect(forwardedTo).toEqual([]);
   },

@@ -15,12 +15,8 @@ test("a fact's capabilities count instead of the driver's name, and unknown ones
   expect(nodeCapabilities({ driver: "rootfs", driver_capabilities })).toEqual(capabilities);
 });
 
-test.each([
-  ["qemu", { runsGuests: true, commit: true, buildSteps: true, snapshot: true }],
-  ["exec", { runsGuests: true, commit: false, buildSteps: false, snapshot: true }],
-  ["rootfs", { runsGuests: false, commit: true, buildSteps: false, snapshot: true }],
-])("a released node with the driver %s has the capabilities of that driver", (driver, wanted) => {
-  expect(nodeCapabilities({ driver })).toMatchObject(wanted);
+test("a fact without capabilities leaves each refusal to its node", () => {
+  expect(Object.values(nodeCapabilities({ driver: "rootfs" }))).not.toContain(false);
 });
 
 test("a missing capability is refused with the driver, the node and the operation", () => {
@@ -29,8 +25,15 @@ test("a missing capability is refused with the driver, the node and the operatio
     "the driver exec of node b cannot roll sandboxes back",
   );
   expect(() => assertNodeCapability(undefined, "rollback")).not.toThrow();
-  expect(() => assertClusterCapability([node, { driver: "rootfs" }], "buildSteps")).toThrow(
+  expect(() =>
+    assertClusterCapability([node, { driver: "rootfs", driver_capabilities: [] }], "buildSteps"),
+  ).toThrow(
     "no node has a driver that can run build steps that change files (drivers: exec, rootfs)",
   );
-  expect(() => assertClusterCapability([node, { driver: "qemu" }], "buildSteps")).not.toThrow();
+  expect(() =>
+    assertClusterCapability(
+      [node, { driver: "qemu", driver_capabilities: ["build_steps"] }],
+      "buildSteps",
+    ),
+  ).not.toThrow();
 });
