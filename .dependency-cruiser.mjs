@@ -51,7 +51,15 @@ const LAYERS = {
     "snapshots",
     "cluster",
   ],
-  runtime: ["disk guest memory network", "agent", "vm", "nbd", "exec qemu rootfs", "drivers.ts"],
+  runtime: [
+    "old-guests",
+    "disk guest memory network",
+    "agent",
+    "vm",
+    "nbd",
+    "exec qemu rootfs",
+    "drivers.ts",
+  ],
   "runtime/vm": [
     "guest-limit.ts hypervisor.ts process-state.ts",
     "folders",
@@ -238,6 +246,13 @@ export default {
       severity: "error",
       from: { path: "^src/(?:runtime/(\\w+)|daemon/start)/" },
       to: { path: "^src/runtime/(exec|rootfs)/", pathNot: "^src/runtime/$1/" },
+    },
+    {
+      name: "old-guests-through-index",
+      comment: "index.ts lists all that live code may ask about the guests of earlier releases",
+      severity: "error",
+      from: { path: "^src/", pathNot: "^src/runtime/old-guests/" },
+      to: { path: "^src/runtime/old-guests/", pathNot: "^src/runtime/old-guests/index\\.ts$" },
     },
     {
       name: "makers-know-no-control",

@@ -101,6 +101,7 @@ export * from "./guest/agent/fuse-session.ts";
 export * from "./guest/driver/guest-groups.ts";
 export * from "./guest/driver/guest-groups-text.ts";
 export * from "./guest/compat/machine-compat.ts";
+export * from "./guest/agent/attachment-flow.ts";
 export type * from "./guest/agent/guest-access.ts";
 export * from "./guest/agent/guest-users.ts";
 export * from "./guest/agent/links.ts";

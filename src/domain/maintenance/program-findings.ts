@@ -21,7 +21,7 @@ export interface OutdatedGuest {
 }
 
 /** Among `replaced` for a QEMU that makes its own sockets, whatever the network rules say. */
-export const EARLIER_CONFINEMENT = "the weaker confinement of 0.4.0 or earlier";
+export const WEAK_CONFINEMENT = "a weaker confinement of QEMU";
 
 /** A command pauses all its sandboxes before the first resumes, so it names only this many. */
 const MAX_NAMED_GUESTS = 10;
@@ -65,7 +65,7 @@ export function outdatedGuestsFinding(
     guests.length === 1 ? "1 sandbox still runs" : `${guests.length} sandboxes still run`;
   const more = guests.length > MAX_NAMED_GUESTS ? "; doctor then names the next sandboxes" : "";
   const reachesApi =
-    isApiOpen && guests.some(({ replaced }) => replaced.includes(EARLIER_CONFINEMENT));
+    isApiOpen && guests.some(({ replaced }) => replaced.includes(WEAK_CONFINEMENT));
   const danger = reachesApi
     ? "; a guest that takes over such a QEMU controls the node, because the API needs no token"
     : "";

@@ -21,8 +21,7 @@ import {
   type GuestAttachment,
 } from "../../domain/index.ts";
 import { installTrust } from "./guest-trust.ts";
-import { AgentLinks, LINKS_PROTOCOL } from "./agent-links.ts";
-import { assertProtocol } from "./guest-options.ts";
+import { AgentLinks } from "./agent-links.ts";
 import { awaitStartup } from "./command-startup.ts";
 import { listGuestProcesses } from "./guest-processes.ts";
 import { toDeviceLink } from "./mount-plan.ts";
@@ -37,11 +36,12 @@ import { startCommand } from "./guest-commands.ts";
 import { IS_COMMAND, IS_MAIN, type AgentConnection, type Found } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
 import { GuestError, toProcessEnd, type StreamEnd, type GuestStream } from "./guest-stream.ts";
-import { killAt, killCommand, killLeftovers } from "./process-kill.ts";
+import { killCommand, killLeftovers } from "./process-kill.ts";
 import { readNote, type Note } from "./process-note.ts";
 import { throughLinks, withLinkTargets } from "./protected-links.ts";
 import { SharedOutput } from "./shared-output.ts";
-import { ATTACHMENTS_PROTOCOL, attachProcess, openAttachment } from "./attachments.ts";
+import { attachProcess, openAttachment } from "./attachments.ts";
+import { assertAgentCan, killAt } from "../old-guests/index.ts";
 
 /** A running command of this age may be a server that does not listen yet. */
 const MAX_SERVER_START_MS = 10_000;
@@ -93,7 +93,7 @@ class AgentProcess implements GuestProcess {
     this.command = command;
     this.note = note;
     this.ended = stream.over.then((end) => end && toProcessEnd(end));
-    if (deadline !== undefined) killAt(connection, { stream, pid }, deadline);
+    if (deadline !== undefined) killAt(deadline, stream, () => this.kill(), connection.clock);
   }
 
   get isOver(): boolean {
@@ -177,7 +177,7 @@ export class AgentClient implements GuestAccess {
     this.#processes.set(stream, process);
     if (command.isMain === true) {
       this.#main.own = stream;
-      // The agents of earlier releases do not end the sandbox themselves.
+      // The sandbox ends with this command, whether or not its agent sees to that.
       void process.ended.then((end) => end && this.killMain());
     }
     this.#startTimes.set(process, this.#connection.clock.monotonic());
@@ -185,7 +185,7 @@ export class AgentClient implements GuestAccess {
   }
 
   async reattach(key: string, position: number): Promise<GuestAttachment | undefined> {
-    assertProtocol(this.#connection, ATTACHMENTS_PROTOCOL, "continuing a lost connection");
+    assertAgentCan(this.#connection, "keepAttachments", "continuing a lost connection");
     return openAttachment(this.#connection, { key, position, processStream: 0 });
   }
 
@@ -241,7 +241,7 @@ export class AgentClient implements GuestAccess {
   }
 
   async exportVolume(path: string, isReadOnly: boolean): Promise<GuestConnection> {
-    assertProtocol(this.#connection, LINKS_PROTOCOL, "shared volumes");
+    assertAgentCan(this.#connection, "link", "shared volumes");
     const stream = this.#connection.open(
       REQUEST.export,
       path,

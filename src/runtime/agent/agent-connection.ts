@@ -625,8 +625,8 @@ export class AgentConnection implements Sender {
 
   /**
    * Repeats the mark after the handshake. The first mark can overtake the guest kernel's notice
-   * that the port is open. An earlier agent then reads an end of file, takes the host for absent
-   * until the next mark, and sends neither its log nor its command's exit. The agent drops unread
+   * that the port is open. The agent may then read an end of file, take the host for absent
+   * until the next mark, and send neither its log nor its command's exit. The agent drops unread
    * frames before a mark, so the mark is only safe while no request is under way.
    */
   #advanceHandshake(): void {

@@ -11,23 +11,19 @@ import {
 import { AgentConnection, lostConnectionError } from "./agent-connection.ts";
 import { describeErrno } from "./errors.ts";
 import { REQUEST, encode } from "./frames.ts";
-import { assertProtocol } from "./guest-options.ts";
 import { GuestError, GuestStream, numberAt } from "./guest-stream.ts";
 import { openGate } from "./mount-gate.ts";
 import { isServedAt } from "./served-paths.ts";
 import { SwitchLink } from "./switch-link.ts";
+import { agentCan, assertAgentCan } from "../old-guests/index.ts";
 
-export const LINKS_PROTOCOL = 3;
-const NAME_SERVER_PROTOCOL = 4;
-const SUBPATH_PROTOCOL = 6;
 /** For the guest to load a module on a busy host, and for a client to connect. */
 const WAIT_MS = 30_000;
 const FOLDER_FLAG = { file: 1, readOnly: 2, volume: 4, checksPermissions: 8, subpath: 16 };
 
-/** Earlier agents read only as far as the lines for /etc/hosts. */
-function encodeNetworks({ protocol }: AgentConnection, networks: GuestNetworks): Buffer {
+function encodeNetworks(connection: AgentConnection, networks: GuestNetworks): Buffer {
   const { addresses } = networks;
-  const server = protocol >= NAME_SERVER_PROTOCOL ? networks.nameServer : undefined;
+  const server = agentCan(connection, "serveNames") ? networks.nameServer : undefined;
   const table = (server?.ranks ?? []).flatMap((entries, rank) =>
     entries.map(
       ({ address, domain, names }) => `${rank} ${address} ${domain} ${names.join(" ")}\n`,
@@ -61,7 +57,7 @@ export class AgentLinks implements GuestLinks {
   }
 
   openNetworks: GuestLinks["openNetworks"] = async (first, address) => {
-    assertProtocol(this.#connection, LINKS_PROTOCOL, "private networks");
+    assertAgentCan(this.#connection, "link", "private networks");
     const stream = this.#connection.open(REQUEST.networks, encodeNetworks(this.#connection, first));
     const toSwitch = new SwitchLink(address);
     const link = this.#toMessages(stream, toSwitch.send);
@@ -96,8 +92,8 @@ export class AgentLinks implements GuestLinks {
 
   attachFolder: GuestLinks["attachFolder"] = (folder, inner, onRequest) => {
     const { path, is_file, read_only, is_volume, checks_permissions, subpath } = folder;
-    assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
-    if (subpath !== undefined) assertProtocol(this.#connection, SUBPATH_PROTOCOL, "a subpath");
+    assertAgentCan(this.#connection, "link", "a client's folders");
+    if (subpath !== undefined) assertAgentCan(this.#connection, "mountSubpath", "a subpath");
     const flags =
       (is_file ? FOLDER_FLAG.file : 0) |
       (read_only ? FOLDER_FLAG.readOnly : 0) |
@@ -122,7 +118,7 @@ export class AgentLinks implements GuestLinks {
 
   async awaitFolders(folders: readonly MountedFolder[]): Promise<void> {
     for (const { path, subpath } of folders) {
-      assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
+      assertAgentCan(this.#connection, "link", "a client's folders");
       const late = `no client serves ${path}: start its docker-api, or \`templatecenter sandbox mount\``;
       const error = await this.#awaitGuest(this.#getMount(path).result, late);
       if (error === undefined) throw lostConnectionError();

@@ -1,4 +1,4 @@
-/** Runs native/guest/copy-files, which the host brings along so that it also serves old agents. */
+/** Runs native/guest/copy-files, which the host brings along, so that any agent will do. */
 import { createHash } from "node:crypto";
 import { AppError, isAppError } from "../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
@@ -29,7 +29,7 @@ export interface CopyRun {
 
 const installations = new WeakMap<AgentConnection, Promise<string>>();
 
-/** The name has the program's digest, because a saved guest may have another release's copy. */
+/** The name has the program's digest, because a saved guest may have another build of it. */
 async function install(connection: AgentConnection): Promise<string> {
   const program = await readGuestProgram(connection, "copy-files");
   const path = PATH_PREFIX + createHash("sha256").update(program).digest("hex").slice(0, 8);

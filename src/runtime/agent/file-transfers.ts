@@ -14,13 +14,12 @@ import { makeFolder, resolveUser } from "./guest-commands.ts";
 import { GuestError } from "./guest-stream.ts";
 import { throughLinks } from "./protected-links.ts";
 import { encodeArchive, encodeContent } from "./upload-records.ts";
+import { agentCan } from "../old-guests/index.ts";
 
 type Bytes = AsyncIterable<Uint8Array>;
 type Send = (content: Bytes) => Promise<void>;
 
 const { ENODATA, EXDEV } = constants.errno;
-/** From this version on, the agent replaces ordinary files itself, which saves a process. */
-const REPLACEMENT_PROTOCOL = 7;
 const KEEP_MODE = -1;
 
 interface Write {
@@ -35,7 +34,7 @@ async function beginInAgent(
   resolved: string,
   { path, mode, owner: { uid, gid } }: Write,
 ): Promise<Send | undefined> {
-  if (connection.protocol < REPLACEMENT_PROTOCOL) return undefined;
+  if (!agentCan(connection, "replaceFiles")) return undefined;
   const stream = connection.open(REQUEST.open, OPEN.whole, mode, uid, gid, 0n, resolved);
   try {
     await stream.started;

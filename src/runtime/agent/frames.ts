@@ -12,9 +12,6 @@ export const MARK = Buffer.from("\x9c\x1b\xe4agent\x8f\x02\xd7link\xf3", "latin1
 export const HEAD_BYTES = 12;
 export const FRAME_BYTES = 65_536;
 
-/** From this version on, the agent enforces timeouts, and finds what a command has started. */
-export const KILL_PROTOCOL = 6;
-
 export const REQUEST = {
   hello: 1,
   renew: 2,

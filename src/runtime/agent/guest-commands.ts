@@ -7,17 +7,17 @@ import {
 } from "../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
 import { tryOpen, workOn } from "./file-work.ts";
-import { FRAME_BYTES, KILL_PROTOCOL, REQUEST, encode, texts } from "./frames.ts";
+import { FRAME_BYTES, REQUEST, encode, texts } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { startLongCommand } from "./long-command.ts";
 import { noteFor } from "./process-note.ts";
 import { resolvePath } from "./protected-links.ts";
-import { ATTACHMENTS_PROTOCOL } from "./attachments.ts";
+import { agentCan } from "../old-guests/index.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32 } as const;
-/** Agents of earlier releases ignore these flags. */
+/** An agent without containers ignores these flags. */
 const CONTAINER_FLAG = { begins: 64, init: 128, joins: 4_096 } as const;
 /** The key of an attachment follows the flags. */
 const ATTACHED_FLAG = 8_192;
@@ -89,10 +89,10 @@ export interface Started {
 }
 
 /** Returns the timeout as a flag and numbers for the agent, or else as a deadline for the host. */
-function planTimeout({ clock, protocol }: AgentConnection, { timeoutMs }: GuestCommand) {
+function planTimeout(connection: AgentConnection, { timeoutMs }: GuestCommand) {
   if (timeoutMs === undefined) return { flag: 0, numbers: [] };
-  const deadline = clock.now() + timeoutMs;
-  if (protocol < KILL_PROTOCOL) return { flag: 0, numbers: [], deadline };
+  const deadline = connection.clock.now() + timeoutMs;
+  if (!agentCan(connection, "enforceTimeouts")) return { flag: 0, numbers: [], deadline };
   return { flag: TIMEOUT_FLAG, numbers: [timeoutMs, deadline].map((ms) => BigInt(Math.ceil(ms))) };
 }
 
@@ -116,7 +116,7 @@ export async function startCommand(
   const groups = [...new Set([...(command.container ? [user.gid] : []), ...user.groups])];
   for (const name of command.groups ?? [])
     groups.push((await resolveUser(connection, `0:${name}`)).gid);
-  const key = connection.protocol >= ATTACHMENTS_PROTOCOL ? command.attachmentKey : undefined;
+  const key = agentCan(connection, "keepAttachments") ? command.attachmentKey : undefined;
   const timeout = planTimeout(connection, command);
   const flags =
     timeout.flag |

@@ -4,6 +4,7 @@ import { AppError } from "../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { REQUEST } from "./frames.ts";
 import { workOn } from "./file-work.ts";
+import { AGENT_CANNOT_RESIZE } from "../old-guests/index.ts";
 
 const { EBUSY, ENODEV, ENOSYS } = constants.errno;
 
@@ -13,7 +14,7 @@ const OFFLINE_BLOCK = "/sys/devices/system/memory/memory32";
 const REASONS: Readonly<Record<number, string>> = {
   [EBUSY]: "its kernel cannot give up that much memory",
   [ENODEV]: "its kernel cannot change processors or memory while it runs",
-  [ENOSYS]: "its guest is from an earlier release",
+  [ENOSYS]: AGENT_CANNOT_RESIZE,
 };
 
 /**

@@ -7,10 +7,8 @@ import { readEntry, workOn, writeBytes } from "./file-work.ts";
 import { type Part, REQUEST } from "./frames.ts";
 import { makeFolder } from "./guest-commands.ts";
 import { runTool } from "./guest-volumes.ts";
+import { assertAgentCan, listEarlyMountPoints } from "../old-guests/index.ts";
 
-/** The first version of the agent's protocol with mounts and limits. */
-const MIN_PROTOCOL = 2;
-const MOUNT_POINTS_PROTOCOL = 4;
 /** From <sys/mount.h>. */
 const MS = {
   ro: 1,
@@ -41,24 +39,10 @@ const TMPFS_MODE = 0o1777;
 const refusal = (what: string, errno: number): AppError =>
   new AppError("invalid_request", `the guest refuses ${what}: ${describeErrno(errno)}`);
 
-/** @throws AppError driver_unsupported */
-export function assertProtocol(
-  { protocol }: Pick<AgentConnection, "protocol">,
-  needed: number,
-  what: string,
-): void {
-  if (protocol >= needed) return;
-  const advice = "run `guest install`, and make the template again (`tpl redo`)";
-  throw new AppError(
-    "driver_unsupported",
-    `the template's guest is too old for ${what}: ${advice}`,
-  );
-}
-
 /** @throws AppError invalid_request, driver_unsupported */
 async function send(connection: AgentConnection, what: string, type: number, ...payload: Part[]) {
   await connection.ready;
-  assertProtocol(connection, MIN_PROTOCOL, what);
+  assertAgentCan(connection, "mountAndLimit", what);
   const { error } = (await connection.open(type, ...payload).collect()).end;
   if (error !== 0) throw refusal(what, error);
 }
@@ -117,10 +101,8 @@ export async function mountTmpfs(
 }
 
 async function applyMounts(connection: AgentConnection, options: GuestOptions) {
-  const { writable_folders = [], shm_bytes, read_only = false, folders = [] } = options;
-  // These are mounted later, when an earlier agent can create no mount point on a read-only root.
-  const needsMountPoints = read_only && connection.protocol < MOUNT_POINTS_PROTOCOL;
-  for (const { path, is_file } of needsMountPoints ? folders : []) {
+  const { writable_folders = [], shm_bytes, read_only = false } = options;
+  for (const { path, is_file } of listEarlyMountPoints(connection, options)) {
     await makeFolder(connection, is_file ? path.replace(/[^/]+$/, "") : path);
     if (is_file) await writeBytes(connection, path, Buffer.alloc(0), { onlyNew: true });
   }
@@ -182,7 +164,7 @@ export async function limitContainer(
     files.push("cpu.max", `${(cpu_millis * CPU_PERIOD_US) / 1_000} ${CPU_PERIOD_US}`);
   if (files.length === 0) return;
   const { error } = await workOn(connection, "g", "", { rest: files });
-  // With an earlier agent, or a kernel without the controller, the sandbox's size is the limit.
+  // If the agent lacks the request or the kernel the controller, the sandbox's size is the limit.
   if (![0, constants.errno.ENOSYS, constants.errno.ENOENT].includes(error))
     throw refusal("the container's limits", error);
 }
@@ -216,7 +198,7 @@ async function applyMacAddress(connection: AgentConnection, { mac_address }: Gue
     throw new AppError("invalid_request", `the guest refuses its MAC address: ${problem}`);
 }
 
-/** @throws AppError invalid_request, file_failed; driver_unsupported for an older agent */
+/** @throws AppError invalid_request, file_failed; driver_unsupported if the agent cannot */
 export async function applyGuestOptions(
   connection: AgentConnection,
   options: GuestOptions,

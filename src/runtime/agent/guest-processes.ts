@@ -4,12 +4,10 @@ import { AgentConnection } from "./agent-connection.ts";
 import { startCommand } from "./guest-commands.ts";
 import { IDLE } from "./guest-start.ts";
 import { withProcessUse } from "./process-use.ts";
+import { isOldIdleProcess } from "../old-guests/index.ts";
 
 const PS = ["ps", "-o", "pid,ppid,user,args"];
 const MAX_BYTES = 4 * 1_048_576;
-/** Guests that were started by 0.4.0 or earlier idle with this command. */
-const IDLE_SLEEP = "sleep 2147483647";
-const IDLE_SHELLS = [IDLE.join(" "), `sh -c while :; do ${IDLE_SLEEP} & wait; done`];
 
 export async function listGuestProcesses(connection: AgentConnection): Promise<ProcessRow[]> {
   const { stream, pid: own } = await startCommand(
@@ -30,8 +28,8 @@ export async function listGuestProcesses(connection: AgentConnection): Promise<P
     }))
     .filter(({ pid, parent_pid, command }) => {
       const isOurs =
-        IDLE_SHELLS.includes(command) ||
-        (parent_pid === 1 && command === IDLE_SLEEP) ||
+        command === IDLE.join(" ") ||
+        isOldIdleProcess(command, parent_pid) ||
         (parent_pid === 0 && command === "reaper");
       return pid !== own && !isOurs;
     });

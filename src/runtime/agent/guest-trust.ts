@@ -163,7 +163,7 @@ export function installTrust(
   return next.done;
 }
 
-/** The node's certificates alone never keep a guest from starting, whose agent may be old. */
+/** The node's certificates alone never keep a guest from starting, whose agent may refuse them. */
 export const trustAtStart = (
   trust: GuestTrust,
   connect: () => Promise<AgentConnection>,

@@ -15,9 +15,9 @@ import type { AgentConnection } from "./agent-connection.ts";
 import { REQUEST } from "./frames.ts";
 import { readGuestProgram } from "./guest-programs.ts";
 import { type MountStep, planMounts, toDeviceLink } from "./mount-plan.ts";
+import { agentCan } from "../old-guests/index.ts";
 
 const DRIVER = "/sys/bus/virtio/drivers/virtio_blk";
-const SESSIONS_PROTOCOL = 4;
 const SESSION_ACTION = { restore: 1, stop: 2 };
 
 /** Passes the locks and the latest changes of served sandboxes from a disk's guest to its next guest. */
@@ -26,7 +26,7 @@ async function handOverSessions(
   action: keyof typeof SESSION_ACTION,
   path = "",
 ): Promise<void> {
-  if (connection.protocol < SESSIONS_PROTOCOL) return;
+  if (!agentCan(connection, "handOverSessions")) return;
   await connection
     .open(REQUEST.export, path, 0, toDeviceLink(path), SESSION_ACTION[action])
     .collect();

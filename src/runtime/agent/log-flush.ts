@@ -1,6 +1,6 @@
 /**
  * Fetches the output that a sandbox's command has written, but that is still in the guest. This
- * needs no request of its own, so it works with the agents of earlier releases.
+ * needs no request of its own, so it works with any agent.
  */
 import { withTimeLimit } from "../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";

@@ -1,6 +1,6 @@
 /**
  * Starts a command that does not fit into a frame, through native/guest/run-command. That needs
- * nothing new of the agent, so it also works in the guests of earlier releases.
+ * no request of its own, so it works with any agent.
  */
 import { constants } from "node:os";
 import type { GuestUser } from "../../domain/index.ts";

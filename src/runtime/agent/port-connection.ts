@@ -8,25 +8,19 @@ import {
 } from "../../domain/index.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
-import { assertProtocol } from "./guest-options.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
+import { assertAgentCan } from "../old-guests/index.ts";
 
 /**
  * Where a server may listen, in the order of the attempts: both loopback addresses, and the guest's
- * own. Each is the protocol's version and an address, which earlier agents ignore. The agent of a
- * guest with another range moves the address into that range.
+ * own. Each is the protocol's version and an address. The agent of a guest with another range
+ * moves the address into that range.
  */
 export const LOCAL_ADDRESSES = [
   [4, 0],
   [6, 0],
   [4, toAddressNumber(toSubnetAddress("guest"))],
 ] as const;
-
-/**
- * The first agents that are sure to read a destination, and that relay datagrams. The agents between
- * them ignore the source, so their connections come from the guest's own address.
- */
-const PROTOCOL = { destination: 2, udp: 4 };
 
 async function* readOutput(stream: GuestStream): AsyncGenerator<Uint8Array, void> {
   const output = stream.output();
@@ -44,7 +38,7 @@ export const toConnection = (stream: GuestStream): GuestConnection => ({
   close: () => stream.drop(),
 });
 
-/** Never resolves with an agent before 1.3, which ignores the request. */
+/** Never resolves if the agent does not know the request. */
 export async function acceptPort(
   connection: AgentConnection,
   port: number,
@@ -61,8 +55,8 @@ export async function connectPort(
   { routes, protocol }: PortOptions = {},
 ): Promise<GuestConnection> {
   const isUdp = protocol === "udp";
-  if (isUdp) assertProtocol(connection, PROTOCOL.udp, "UDP ports");
-  if (routes !== undefined) assertProtocol(connection, PROTOCOL.destination, "published ports");
+  if (isUdp) assertAgentCan(connection, "relayDatagrams", "UDP ports");
+  if (routes !== undefined) assertAgentCan(connection, "dialDestination", "published ports");
   const attempts =
     routes?.map(({ destination, source }) => [4, destination, source]) ??
     LOCAL_ADDRESSES.map((address) => [...address, 0]);

@@ -1,14 +1,13 @@
 /** Notes that a guest's agent keeps with each process, for a daemon that finds it later. */
 import { z } from "zod";
 import type { GuestCommand } from "../../domain/index.ts";
+import { findDeadlineInNote } from "../old-guests/index.ts";
 
 const noteSchema = z.object({
   command: z.array(z.string()),
   note: z.unknown().optional(),
   deadline: z.number().optional(),
 });
-/** Where release 0.4.0 keeps the timeout of a process of envd. */
-const envdNoteSchema = z.object({ until: z.number() });
 
 export interface Note {
   readonly command: readonly string[];
@@ -40,7 +39,7 @@ export function noteFor(
 export function readNote(bytes: Buffer): Note {
   try {
     const found = noteSchema.parse(JSON.parse(bytes.toString()));
-    return { deadline: envdNoteSchema.safeParse(found.note).data?.until, ...found };
+    return { deadline: findDeadlineInNote(found.note), ...found };
   } catch {
     return { command: [] };
   }

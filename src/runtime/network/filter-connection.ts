@@ -4,10 +4,11 @@ import type { Duplex } from "node:stream";
 import { AppError, type Clock, type GuestTraffic, withTimeLimit } from "../../domain/index.ts";
 import { describeRefusal, type Subnets } from "./refusals.ts";
 import { formatListeners } from "./filter-rules.ts";
+import { UNNAMED_FILTER_VERSION, filterOpensListeners } from "../old-guests/index.ts";
 
 /** The filter does nothing that takes long, but a busy host may not run it at once. */
 const RESPONSE_MS = 10_000;
-/** Filters of earlier releases name no version, and disconnect at a command that they do not know. */
+/** A filter outlives its daemon, so both ends name the version of their protocol. */
 const VERSION = 3;
 const MAX_LINE = 384;
 const DONE = /^done (\d+) (\d+)(?: (\d+)(?: (\d{1,15}))?)?$/;
@@ -68,12 +69,12 @@ export class FilterConnection {
   }
 
   /**
-   * Lets QEMU have one listener on each host port. With an earlier filter, QEMU listens by itself.
+   * Lets QEMU have one listener on each host port.
    * @throws AppError driver_unavailable
    */
   async allowListeners(hostPorts: readonly number[]): Promise<void> {
     if (this.#version === undefined) await this.send("");
-    if (this.#version !== 1) await this.send(formatListeners(hostPorts));
+    if (filterOpensListeners(this.#version)) await this.send(formatListeners(hostPorts));
   }
 
   close(): void {
@@ -99,7 +100,7 @@ export class FilterConnection {
       this.onResolversNeeded?.();
       return true;
     }
-    const [, sent, received, version = "1", unusedMs] = DONE.exec(line) ?? [];
+    const [, sent, received, version = UNNAMED_FILTER_VERSION, unusedMs] = DONE.exec(line) ?? [];
     if (sent !== undefined) {
       this.#version = Number(version);
       if (unusedMs !== undefined) this.portsUsedAt = this.#clock.monotonic() - Number(unusedMs);

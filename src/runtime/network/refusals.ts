@@ -2,6 +2,7 @@
 import { SocketAddress } from "node:net";
 import { classifyAddress, isV4Network, toSubnetAddress } from "../../domain/index.ts";
 import { isHostLoopback, VERDICTS } from "./filter-rules.ts";
+import { QEMU_MAKES_OWN_SOCKETS } from "../old-guests/index.ts";
 
 const PROTOCOLS: Readonly<Record<number, string>> = { 1: "ICMP", 6: "TCP", 17: "UDP", 58: "ICMP" };
 const UDP = 17;
@@ -48,7 +49,7 @@ function explain(
     case VERDICTS.sandboxPort:
       return "guests never reach the host port of a sandbox, nor any listener with a backlog of 1";
     case VERDICTS.outdatedQemu:
-      return "its rules need a QEMU that this release has started; pause and resume the sandbox";
+      return QEMU_MAKES_OWN_SOCKETS;
     case VERDICTS.portUnknown:
       return "the host's kernel cannot tell whether a sandbox has this port; it needs the module tcp_diag";
     case VERDICTS.isolated:

@@ -7,10 +7,10 @@ import { connectUnix, isDeadSocket } from "../agent/unix-socket.ts";
 import { AGENT_PORT } from "../guest/guest-agent.ts";
 import { VM_FILES } from "./command.ts";
 import type { Qmp } from "./qmp.ts";
+import { listenOnAgentPort } from "../old-guests/index.ts";
 
 /**
- * Opens another connection to the agent's port. VMs of earlier releases do not listen from their
- * start: they inherited a connection, which ended with its daemon.
+ * Opens another connection to the agent's port.
  * @param isSaving a new socket would let input reach a suspended guest, so none is made in a save
  */
 export async function connectAgent(
@@ -29,16 +29,10 @@ export async function connectAgent(
   });
   if (there !== undefined) return there;
   await rm(path, { force: true });
-  const address = { type: "unix", data: { path: VM_FILES.agent } };
   if (isSaving()) throw new Error("the guest is being saved");
-  await qmp
-    .execute("chardev-change", {
-      id: "agent",
-      backend: { type: "socket", data: { addr: address, server: true, wait: false } },
-    })
-    .catch((cause: unknown) => {
-      throw new DamagedFile(path, "is missing, and QEMU cannot make it again", cause);
-    });
+  await listenOnAgentPort(qmp, VM_FILES.agent).catch((cause: unknown) => {
+    throw new DamagedFile(path, "is missing, and QEMU cannot make it again", cause);
+  });
   return connectUnix(path, { largeReads: true });
 }
 

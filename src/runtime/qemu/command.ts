@@ -10,11 +10,13 @@ import { countDrives } from "../vm/guests/drive-count.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
 import { ROOTFS_NODE, ROOT_DRIVE, toDriveNode, type Drive } from "./drives/block-nodes.ts";
-import { SERIAL_PORTS } from "./legacy-devices.ts";
 import type { Accelerator, BootFiles, MachineType } from "./machines/machine-type.ts";
 import { networkArguments, type VmNetwork } from "./network/network.ts";
 import { toRootfsNode, type RootfsFile } from "./drives/rootfs-node.ts";
 import { driveArguments } from "./drives/volume-drives.ts";
+
+/** The agent's port, and port 0, which QEMU reserves for a console. */
+const SERIAL_PORTS = 2;
 
 /** Files in a VM's folder. */
 export const VM_FILES = {
@@ -74,8 +76,8 @@ export interface VmOptions extends VmNetwork {
   readonly cpu?: string;
   /** A file in place of the host's firmware. */
   readonly firmware?: string;
-  /** The state to load was saved with the devices of earlier releases. */
-  readonly hasLegacyDevices?: boolean;
+  /** Leaves QEMU's default devices in, because the state to load has them. */
+  readonly keepsUnusedDevices?: boolean;
   /**
    * With `share`, writes reach the file; otherwise they are copy-on-write. A guest that is never
    * saved has no file, so that its memory takes no disk space.
@@ -185,12 +187,12 @@ export function vmArguments(vm: VmOptions): string[] {
     // Linux refuses to reserve more than the host has, although most of it stays offline.
     ...(vm.machine.online === undefined ? {} : { reserve: false }),
   };
-  const { rootfs, syncsDisk = false, hasLegacyDevices = false } = vm;
+  const { rootfs, syncsDisk = false, keepsUnusedDevices = false } = vm;
   const disk = toDriveNode(ROOT_DRIVE, vm.disk, rootfs ? ROOTFS_NODE : null, syncsDisk);
   const words = [
     ...["-name", `guest=templatecenter-${vm.name}`],
     ...machineArguments(vm.type, vm.accelerator, vm.cpu ?? vm.machine.cpu, ",memory-backend=ram"),
-    ...(hasLegacyDevices ? [] : vm.type.withoutLegacyDevices),
+    ...(keepsUnusedDevices ? [] : vm.type.withoutUnusedDevices),
     ...(vm.firmware === undefined ? [] : ["-bios", vm.firmware]),
     ...["-smp", String(vm.machine.cpus), "-m", `${vm.machine.memoryMib}M`],
     ...(rootfs ? ["-blockdev", JSON.stringify(toRootfsNode(rootfs))] : []),
@@ -204,7 +206,7 @@ export function vmArguments(vm: VmOptions): string[] {
     ...["-device", `virtio-blk-device,drive=${disk["node-name"]}`],
     ...networkArguments(vm),
     ...["-device", "virtio-rng-device"],
-    ...["-device", `virtio-serial-device${hasLegacyDevices ? "" : `,max_ports=${SERIAL_PORTS}`}`],
+    ...["-device", `virtio-serial-device${keepsUnusedDevices ? "" : `,max_ports=${SERIAL_PORTS}`}`],
     ...["-chardev", `socket,id=agent,fd=${VM_FDS.agentListener},server=on,wait=off`],
     ...["-device", `virtserialport,chardev=agent,name=${AGENT_PORT}`],
     ...driveArguments(vm.machine.volumeDrives, vm.volumes ?? []),

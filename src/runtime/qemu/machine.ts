@@ -22,7 +22,6 @@ import { toAccess } from "./process/access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./drives/disk-limits.ts";
 import { writeFirmware } from "./firmware.ts";
-import { hasLegacyDevices } from "./legacy-devices.ts";
 import { withFilter } from "./network/network.ts";
 import { passConnection } from "./process/pass-file.ts";
 import { Qmp } from "./qmp.ts";
@@ -30,6 +29,7 @@ import { assertReadOnly } from "./process/shared-files.ts";
 import { suspendGuest } from "./suspend.ts";
 import { readQemuLog } from "./process/qemu-log.ts";
 import { spawnVm, type Spawned } from "./process/vm-process.ts";
+import { needsUnusedDevices } from "../old-guests/index.ts";
 
 /** Limit for saving or loading the devices' state. */
 const MIGRATE_TIMEOUT_MS = 60_000;
@@ -91,7 +91,7 @@ export async function startMachine(
     const options = {
       ...vm,
       ...(hasFirmware && { firmware }),
-      hasLegacyDevices: statePath !== undefined && hasLegacyDevices(await readFile(statePath)),
+      keepsUnusedDevices: statePath !== undefined && needsUnusedDevices(await readFile(statePath)),
     };
     const access = toAccess(options, statePath);
     started = await spawnVm({

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { hasLegacyDevices } from "../../../src/runtime/qemu/legacy-devices.ts";
+import { needsUnusedDevices } from "../../../src/runtime/old-guests/devices.ts";
 import { webGuest } from "../../support/guest.ts";
 import { readDevices } from "../../support/vm-devices.ts";
 import { bootGuests, shell } from "./guests.ts";
@@ -30,8 +30,8 @@ describe.each(["amd64", "arm64"] as const)("a new %s guest", (architecture) => {
   test("gains no devices by bytes that look like the section of an earlier release", () => {
     const state = readFileSync(join(guests.template.dir, "state"));
     const section = Buffer.from(`virtio-console\0\0\0\0\0\0\0\x03${"\0".repeat(39)}\x40`);
-    expect(hasLegacyDevices(section)).toBe(true);
-    expect(hasLegacyDevices(section.subarray(0, 30))).toBe(true);
-    expect(hasLegacyDevices(Buffer.concat([section, state, section]))).toBe(false);
+    expect(needsUnusedDevices(section)).toBe(true);
+    expect(needsUnusedDevices(section.subarray(0, 30))).toBe(true);
+    expect(needsUnusedDevices(Buffer.concat([section, state, section]))).toBe(false);
   });
 });

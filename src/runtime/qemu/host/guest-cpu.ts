@@ -27,7 +27,7 @@ const MAX_ADDRESS_BITS = 39;
 /** These models take whatever the host has. */
 const HOST_MODELS = ["max", "host"];
 
-/** The versions of a guest that describe its processor. Guests of 0.3.0 have only the first two. */
+/** The versions of a guest that describe its processor. A guest may lack any of them. */
 export const CPU_VERSIONS = [
   ...["cpu_identity", "cpu_features", "cpu_address_bits", "cpu_counters"],
   ...["arm_revision", "arm_features"],
@@ -82,8 +82,8 @@ export function describeGuestCpu(
   };
 }
 
-/** 0.2.0 recorded no features, and gave its guests all that the model has. */
-export const describeUnrecordedCpu = (host: HostCpu): GuestCpu => describeWithout(host, WITHDRAWN);
+/** What QEMU gives a guest whose versions name no features: all that the model has. */
+export const describeWholeModel = (host: HostCpu): GuestCpu => describeWithout(host, WITHDRAWN);
 
 /** Explains why no guest boots with the configured model. Emulation lacks parts of most models. */
 export function findModelProblem(

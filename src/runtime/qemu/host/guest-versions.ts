@@ -8,16 +8,16 @@ import {
   formatCpuFeatures,
   getArchitecture,
 } from "../../../domain/index.ts";
-import { cpuModel } from "./cpu-model.ts";
 import {
   CPU_VERSIONS,
   describeGuestCpu,
-  describeUnrecordedCpu,
+  describeWholeModel,
   findModelProblem,
   listAccepted,
   toCpuArgument,
 } from "./guest-cpu.ts";
 import type { Chosen } from "./trial.ts";
+import { describeCpuByFlags } from "../../old-guests/index.ts";
 
 type Extra = Readonly<Record<string, string>>;
 
@@ -44,18 +44,22 @@ export class GuestVersions {
     isNested: boolean,
   ) {
     const { accelerator, cpu } = chosen;
-    const cpu_model = cpuModel(accelerator, cpu.model, qemu);
+    const isKvm = accelerator === "kvm";
     this.#chosen = chosen;
     this.ofBoot = {
       qemu_version: qemu.qemuVersion,
       machine: describeArchitecture(getArchitecture(qemu)).machine,
       accelerator,
-      // Earlier releases compare this version, and its first word names the model.
-      ...(accelerator === "kvm" ? { guest_cpu: cpu.digest } : { cpu_model }),
+      // The first word of this version names the model for an import: see `parseCpu`.
+      ...(isKvm
+        ? { guest_cpu: cpu.digest }
+        : { cpu_model: `${cpu.model} of QEMU ${qemu.qemuVersion}` }),
       ...describeGuestCpu(cpu, accelerator, isNested),
     };
-    // The flags of the host's kernel are only published for snapshots of 0.1.0.
-    this.published = { ...this.ofBoot, cpu_model };
+    this.published = {
+      ...this.ofBoot,
+      ...(isKvm && { cpu_model: describeCpuByFlags(qemu.cpuinfo) }),
+    };
     this.support = {
       cpu_features: formatCpuFeatures(listAccepted(cpu, accelerator)),
       ...(cpu.arm !== undefined && { arm_features: ARM_FEATURES.format(cpu.arm.features) }),
@@ -77,7 +81,7 @@ export class GuestVersions {
     const ofGuest = Object.entries(saved).filter(([name]) => CPU_VERSIONS.includes(name));
     return {
       ...Object.fromEntries(ofHost),
-      ...describeUnrecordedCpu(cpu),
+      ...describeWholeModel(cpu),
       ...Object.fromEntries(ofGuest),
     };
   }

@@ -40,7 +40,7 @@ export const hostCpuSchema = z.object({
   offered: names,
   /** The models that this host can run, beginning with the most features. */
   models: names,
-  /** The model with a digest of its features, by which earlier releases compare processors. */
+  /** The model with a digest of its features, which is a guest's version `guest_cpu`. */
   digest: z.string(),
   /** Width of the widest physical addresses that an amd64 guest can get. */
   address_bits: z.number().optional(),

@@ -34,7 +34,7 @@ async function describeFile(path: string, version: string | undefined): Promise<
   return { path, version, package: found };
 }
 
-/** Many releases share one file name, so this reads the text of `slirp_version_string`. */
+/** Many versions of libslirp share one file name, so this reads the text of `slirp_version_string`. */
 async function describeLibslirp(path: string): Promise<InstalledProgram> {
   const texts = (await readFile(path, "latin1")).split("\0");
   return describeFile(

@@ -1,5 +1,5 @@
 /**
- * Remembers whether the installed QEMU loads the guests that other releases have saved. QEMU
+ * Remembers whether the installed QEMU loads the guests that other QEMUs have saved. QEMU
  * promises nothing about that for `microvm`. A failure may come from a damaged file, so one success
  * outweighs all failures.
  */

@@ -2,11 +2,7 @@
 import { existsSync } from "node:fs";
 import { readFile, readdir, readlink, realpath } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import {
-  EARLIER_CONFINEMENT,
-  type InstalledQemu,
-  type OutdatedGuest,
-} from "../../../domain/index.ts";
+import { WEAK_CONFINEMENT, type InstalledQemu, type OutdatedGuest } from "../../../domain/index.ts";
 import { findProgram } from "../../../system/programs.ts";
 import { REQUESTS_SOCKET } from "../network/network.ts";
 import { parseProgramFiles, type ProgramFile } from "../process/program-files.ts";
@@ -53,9 +49,9 @@ export async function findOutdatedGuests(
     const replaced = files.flatMap(nameIfReplaced);
     if (filters.has(dir)) replaced.push("the network filter");
     if (!files.some(({ path, isDeleted }) => path === shim && !isDeleted)) {
-      // The QEMU of those releases makes its own sockets, and so has no listener for a filter.
-      const isEarlier = !existsSync(join(dir, REQUESTS_SOCKET));
-      replaced.push(isEarlier ? EARLIER_CONFINEMENT : "QEMU's preloaded library");
+      // A QEMU without a listener for its filter makes its own sockets.
+      const makesSockets = !existsSync(join(dir, REQUESTS_SOCKET));
+      replaced.push(makesSockets ? WEAK_CONFINEMENT : "QEMU's preloaded library");
     }
     if (replaced.length > 0) guests.push({ id: basename(dir), replaced });
   }

@@ -33,7 +33,7 @@ export const TRIAL_FILE = "qemu-trial.json";
 export const toResultFile = (name: string, architecture: string): string =>
   architecture === HOST_ARCHITECTURE ? name : name.replace(".", `-${architecture}.`);
 
-/** Results of earlier releases describe the processor less completely. */
+/** Raise it when `HostCpu` changes. The processor of a result with another format is read again. */
 const FORMAT = 2;
 /** A problem may quote QEMU's output, and must fit into the node's fact. */
 export const MAX_PROBLEM_LENGTH = 1_000;
@@ -46,7 +46,7 @@ const outcomeSchema = z.object({
   detail: z.string(),
   /** KVM could be opened but booted no guest, which may have been the fault of a busy host. */
   kvm_failed: z.boolean().optional(),
-  /** Absent if an earlier release has made the trial. */
+  /** Present in each result that has `FORMAT`. */
   cpu: hostCpuSchema.optional(),
 });
 type Outcome = Omit<z.infer<typeof outcomeSchema>, "key">;
@@ -166,7 +166,7 @@ function toKey(deps: ChoiceDeps, boot: string, hasKvm: boolean): string {
 function isFinal({ assets, isInDoubt }: ChoiceDeps, stored: Outcome, needsKvm: boolean): boolean {
   if (stored.accelerator === "kvm")
     return !isInDoubt && stored.format === FORMAT && stored.cpu !== undefined;
-  // Earlier releases stored a result even if their measurement had failed.
+  // An emulated guest cannot boot without the frequency.
   const lacksKhz =
     findMachineType(assets.record.architecture).needsTscKhz && stored.tsc_khz === undefined;
   return !needsKvm && stored.kvm_failed !== true && !lacksKhz;

@@ -13,7 +13,7 @@ export interface BootFiles {
 }
 
 export interface WholeCpu {
-  /** Nodes of 0.3.0 take each other's guests if this is equal. */
+  /** The guest's `cpu_identity`. It is equal on hosts with the same processor. */
   readonly identity: string;
   /** Maker, part and revision, which KVM gives to a guest unchanged. */
   readonly revision: string;
@@ -24,8 +24,8 @@ export interface MachineType {
   readonly architecture: string;
   /** Follow the type's name in `-M`. */
   readonly properties: string;
-  /** QEMU's options that remove the built-in devices which earlier releases have left in. */
-  readonly withoutLegacyDevices: readonly string[];
+  /** QEMU's options that remove the built-in devices which no guest uses. */
+  readonly withoutUnusedDevices: readonly string[];
   /** The kernel's name for the serial port. */
   readonly console: string;
   /** The guest's address of its first byte of memory. */

@@ -50,7 +50,7 @@ export const MICROVM: MachineType = {
   // The kernel's clock needs PIT and PIC, and the kernel would wait for a missing RTC.
   properties: "pit=on,pic=on,rtc=on",
   // kvmvapic lets a guest have QEMU map a ROM over its memory. No firmware here uses SMM.
-  withoutLegacyDevices: ["-global", "apic-common.vapic=off", "-M", "smm=off"],
+  withoutUnusedDevices: ["-global", "apic-common.vapic=off", "-M", "smm=off"],
   console: "ttyS0",
   memoryAddress: 0,
   // The kernel has no timer interrupt until it knows that frequency. Measuring it against the PIT

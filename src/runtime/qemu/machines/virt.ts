@@ -14,7 +14,7 @@ export const VIRT: MachineType = {
   // Version 2 of the interrupt controller serves only 8 processors. Only PCI devices need an ITS.
   properties: "gic-version=3,its=off,acpi=off",
   // QEMU has no options that remove the flash, the PCI host bridge or the GPIO controller.
-  withoutLegacyDevices: [],
+  withoutUnusedDevices: [],
   console: "ttyAMA0",
   memoryAddress: VIRT_MEMORY_ADDRESS,
   needsTscKhz: false,

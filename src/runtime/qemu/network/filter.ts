@@ -6,7 +6,6 @@ import { FilterConnection } from "../../network/filter-connection.ts";
 import type { NodeRules } from "../../network/node-rules.ts";
 import type { NetworkPolicy } from "../../vm/hypervisor.ts";
 import {
-  canHaveFilter,
   CONTROL_SOCKET,
   formatPolicy,
   toFirstCommands,
@@ -19,6 +18,7 @@ import type { Qmp } from "../qmp.ts";
 import type { Socket } from "node:net";
 import { passConnection } from "../process/pass-file.ts";
 import { spawnDetached } from "../process/spawner.ts";
+import { canHaveFilter, unfilterableError } from "../../old-guests/index.ts";
 
 /** Refusals that are kept until somebody listens. */
 const MAX_UNHEARD = 20;
@@ -43,7 +43,7 @@ export class VmFilter {
     qmp.closed.addEventListener("abort", () => this.#connection?.close(), { once: true });
   }
 
-  /** Whether the VM could have a filter of this release, but has none. */
+  /** Whether the VM could have a filter, but has none. */
   get isMissing(): boolean {
     return this.#connection?.isOpen !== true && !this.#isUnsupported;
   }
@@ -91,7 +91,7 @@ export class VmFilter {
   /**
    * Changes what the guest may reach. Connections that the new rules deny end at once.
    * @param ports the guest's forwarded ports
-   * @throws AppError driver_unsupported when the VM was started by a release without filters
+   * @throws AppError driver_unsupported when the VM cannot have a filter
    */
   async change(dir: string, policy: NetworkPolicy, ports: readonly string[]): Promise<void> {
     const rules = formatPolicy(policy, this.subnet);
@@ -103,8 +103,7 @@ export class VmFilter {
     }
     if (!(await canHaveFilter(this.#qmp))) {
       this.#isUnsupported = true;
-      const what = "the sandbox was started by a release without network rules: start it again";
-      throw new AppError("driver_unsupported", what);
+      throw unfilterableError();
     }
     const forwards = ports.map((port) => `port ${port}\n`).join("");
     const commands = toFirstCommands(this.#nodeRules.text + rules + forwards, this.subnet);

@@ -1,7 +1,7 @@
 /**
  * The network of a VM. Its card and QEMU's user-mode network are ports of two hubs, and a filter
  * process passes the packets between them. So a running VM can get a new filter, and when a filter
- * ends, its VM is cut off. VMs of earlier releases may have both on one hub.
+ * ends, its VM is cut off. A VM without a filter has both on one hub.
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -10,7 +10,6 @@ import { findProgram } from "../../../system/programs.ts";
 import { formatGuestRules, formatSubnet, formatListeners } from "../../network/filter-rules.ts";
 import { formatNameServers, formatResolvers } from "../../network/name-servers.ts";
 import type { NetworkPolicy } from "../../vm/hypervisor.ts";
-import type { Qmp } from "../qmp.ts";
 
 export const FILTER_PROGRAM = findProgram("netfilter");
 /** Sockets of a filter in its VM's folder; the first two exist only until QEMU has come. */
@@ -20,7 +19,7 @@ const SOCKETS = {
   control: "net-control.sock",
 } as const;
 export const CONTROL_SOCKET = SOCKETS.control;
-/** Where QEMU accepts its filters, to ask them for sockets. A QEMU of an earlier release has none. */
+/** Where QEMU accepts its filters, to ask them for sockets. */
 export const REQUESTS_SOCKET = "net-sockets.sock";
 const CARD = "card";
 /** Joins the hub of the card with the user-mode network. */
@@ -110,7 +109,3 @@ export async function withFilter(
   await writeFile(join(dir, RULES_FILE), commands, { mode: 0o600 });
   return [FILTER_PROGRAM, [command[0], ...command[1]]];
 }
-
-/** False for a VM of the first release, whose card is joined to the network without a hub. */
-export const canHaveFilter = async (qmp: Qmp): Promise<boolean> =>
-  (await qmp.monitor("info network")).includes(`${CARD}: `);

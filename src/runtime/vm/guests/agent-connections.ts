@@ -24,11 +24,11 @@ import { createReseed } from "../../agent/identity.ts";
 import { readCommandLog, readLogPage } from "../../agent/log-files.ts";
 import { flushLog } from "../../agent/log-flush.ts";
 import { readNote } from "../../agent/process-note.ts";
-import { supportsConnections } from "../../guest/guest-agent.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { requireVmRecord } from "../folders/vm-folder.ts";
 import { AgentWatchdog, type WatchdogDeps } from "./agent-watchdog.ts";
 import type { ConnectedAgent } from "./initialization.ts";
+import { assertSupportsConnections } from "../../old-guests/index.ts";
 
 /** A guest on a busy host may need this long to respond to a new daemon. */
 const RESPONSE_MS = 20_000;
@@ -138,13 +138,13 @@ export class AgentConnections {
     this.#deps.onConnected?.(sandboxId, agent);
   }
 
-  /** The client enforces the timeouts that an earlier agent does not know, also without a request. */
+  /** The client enforces the timeouts that the agent does not know, also without a request. */
   async #resumeTimeouts(connection: AgentConnection): Promise<void> {
     const notes = (await connection.ready).map(({ note }) => readNote(note));
     if (notes.some(({ deadline }) => deadline !== undefined)) await this.#getClient(connection);
   }
 
-  /** Uses a connection from now on. Absent for an agent before 1.2. */
+  /** Uses a connection from now on. Absent unless `supportsConnections`. */
   set(sandboxId: string, agent: ConnectedAgent | undefined): void {
     void this.close(sandboxId);
     if (agent === undefined) return;
@@ -290,14 +290,7 @@ export class AgentConnections {
   async #open(sandboxId: string, isWanted: () => boolean): Promise<ConnectedAgent> {
     const dir = this.#folder(sandboxId);
     const record = await requireVmRecord(sandboxId, dir);
-    const version = record.origin.versions.agent_version;
-    if (!supportsConnections(version)) {
-      throw new AppError(
-        "driver_unsupported",
-        `sandbox ${sandboxId} has agent ${version || "of an unknown version"}, which cannot run ` +
-          "commands or copy files; make its template again (`tpl redo`) for a newer one",
-      );
-    }
+    assertSupportsConnections(sandboxId, record.origin.versions.agent_version);
     // A rollback may have brought a new VM meanwhile. Another channel would cut off its connection.
     if (!isWanted()) {
       const what = `the VM of sandbox ${sandboxId} was replaced or stopped`;

@@ -25,7 +25,7 @@ export interface ClockDeps {
 export class GuestClocks {
   readonly #deps: ClockDeps;
   readonly #offsets = new Map<string, number>();
-  /** Sandboxes whose agents are too old. */
+  /** Sandboxes whose agents take no connections. */
   readonly #unable = new Set<string>();
   readonly #periodic: WorkQueue;
   /** A first check also connects to the agent, so it must not wait for guests that hang. */

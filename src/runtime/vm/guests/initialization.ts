@@ -6,21 +6,15 @@ import {
   type Log,
   type Random,
 } from "../../../domain/index.ts";
-import { awaitLegacyDone, restoreMessage } from "../../agent/legacy-agent.ts";
-import { ENTROPY_BYTES, supportsConnections } from "../../guest/guest-agent.ts";
 import { CommandLog } from "../../agent/command-log.ts";
 import { AgentConnection, type GuestIdentity } from "../../agent/agent-connection.ts";
 import { REQUEST, encode } from "../../agent/frames.ts";
 import { createIdentity, createReseed } from "../../agent/identity.ts";
 import type { OwnVm } from "../hypervisor.ts";
+import { initializeLegacyGuest, supportsConnections } from "../../old-guests/index.ts";
 
 /**
- * The agent normally responds in milliseconds. A guest without a running agent must not delay a
- * restore.
- */
-const LEGACY_TIMEOUT_MS = 2_000;
-/**
- * An agent since 1.2 may take seconds among many new guests. The restore does not wait for it, and
+ * An agent may take seconds among many new guests. The restore does not wait for it, and
  * this limit only causes a warning.
  */
 const CONFIRM_TIMEOUT_MS = 20_000;
@@ -40,7 +34,7 @@ export interface Initialization {
    * not.
    */
   readonly confirmed: Promise<boolean>;
-  /** Absent when the agent is older than 1.2. */
+  /** Absent unless the agent `supportsConnections`. */
   readonly agent?: ConnectedAgent;
 }
 
@@ -68,17 +62,12 @@ export function initializeGuest(
   deps: { readonly clock: Clock; readonly random: Random },
   { parked, keepsNames = false }: Continuation = {},
 ): Initialization {
-  const { clock, random } = deps;
-  const { agent: channel } = vm.process;
   vm.assignTo(sandboxId);
-  if (!supportsConnections(agentVersion)) {
-    const confirmed = awaitLegacyDone(channel, clock, LEGACY_TIMEOUT_MS);
-    channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
-    return { confirmed };
-  }
+  if (!supportsConnections(agentVersion))
+    return { confirmed: initializeLegacyGuest(vm.process.agent, deps) };
   const own = createIdentity(sandboxId, vm.subnet, deps, guest.options);
   const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
-  return toInitialization(connectGuest(vm, deps, { identity, parked }), guest, clock);
+  return toInitialization(connectGuest(vm, deps, { identity, parked }), guest, deps.clock);
 }
 
 /** Like `initializeGuest`, for a suspended guest of the warm pool that has its connection. */
@@ -113,7 +102,7 @@ function configureLog({ connection, log }: ConnectedAgent, { options }: GuestOwn
   const { log_bytes, log_blocking } = options ?? {};
   if (log_bytes !== undefined) log.then((opened) => opened.limit(log_bytes)).catch(() => undefined);
   if (log_blocking === undefined) return;
-  // Earlier agents read only the position, which confirms nothing.
+  // Position 0 confirms nothing.
   const payload = encode(0n, Number(log_blocking));
   connection.ready.then(() => connection.send(REQUEST.logTaken, 0, payload)).catch(() => undefined);
 }

@@ -8,10 +8,9 @@ import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { describeErrno } from "../../agent/errors.ts";
 import type { StreamEnd } from "../../agent/guest-stream.ts";
 import { createReseed } from "../../agent/identity.ts";
-import { isEarlierAgent, supportsConnections } from "../../guest/guest-agent.ts";
 import type { SaveHold } from "../hypervisor.ts";
+import { agentCan, mayHoldPrograms } from "../../old-guests/index.ts";
 
-const HOLD_PROTOCOL = 5;
 /** After this much of its running time, a guest whose host has gone ends the hold by itself. */
 const LIMIT_MS = 10_000;
 /** For the confirmation and the suspension. The rest is the time in which a copy gets its entropy. */
@@ -43,13 +42,12 @@ export class ProgramHold implements SaveHold {
     this.#policy = policy;
   }
 
-  /** Connects to the agent. Those of earlier releases cannot hold programs, which is no failure. */
+  /** Connects to the agent. An agent that cannot hold programs is no failure. */
   async prepare(agentVersion: string): Promise<void> {
-    if (this.#policy === "none") return;
-    if (!supportsConnections(agentVersion) || isEarlierAgent(agentVersion)) return;
+    if (this.#policy === "none" || !mayHoldPrograms(agentVersion)) return;
     try {
       const connection = await this.#guest.connect();
-      if (connection.protocol >= HOLD_PROTOCOL) this.#connection = connection;
+      if (agentCan(connection, "holdPrograms")) this.#connection = connection;
     } catch (error) {
       this.#fail(errorText(error));
     }

@@ -10,7 +10,6 @@ import {
 } from "../../../domain/index.ts";
 import { setGuestSize } from "../../agent/guest-machine.ts";
 import { limitContainer } from "../../agent/guest-options.ts";
-import { supportsConnections } from "../../guest/guest-agent.ts";
 import { readVmRecord, writeVmRecord } from "../folders/vm-folder.ts";
 import {
   countBlocks,
@@ -22,6 +21,7 @@ import {
 import type { MachineConfig } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
 import { toGuestLimit } from "../guest-limit.ts";
+import { AGENT_CANNOT_RESIZE, supportsConnections } from "../../old-guests/index.ts";
 
 /** Under emulation on a busy host, 64 GiB take many seconds. */
 const RESIZE_MS = 120_000;
@@ -43,7 +43,7 @@ export async function resizeGuest(
       `sandbox ${sandbox.sandboxId} cannot have ${formatGuestSize(size)}: ${why}`,
     );
   if (!supportsConnections(before.versions.agent_version)) {
-    throw refusal("its guest is from an earlier release");
+    throw refusal(AGENT_CANNOT_RESIZE);
   }
   if (!fitsSize(size, maxSize(before))) {
     throw refusal(`its machine has ${formatGuestSize(maxSize(before))}`);

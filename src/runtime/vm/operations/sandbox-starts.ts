@@ -16,7 +16,6 @@ import {
 } from "../../../domain/index.ts";
 import { PathInUse } from "../../agent/guest-volumes.ts";
 import { hasOwnCommand } from "../../agent/mount-gate.ts";
-import { isEarlierAgent } from "../../guest/guest-agent.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { BASES_FOLDER, POOL_FOLDER, alreadyExists } from "../folders/sandbox-folders.ts";
 import { listSavedDisks, planVolumeRestore } from "../folders/saved-volumes.ts";
@@ -40,6 +39,7 @@ import {
 } from "../starts/restore.ts";
 import { restoreSized } from "../starts/sized-restore.ts";
 import { WarmPool } from "../starts/warm-pool.ts";
+import { lacksContainers } from "../../old-guests/index.ts";
 
 /** The volumes that a restored guest has yet to mount, and its names for their drives. */
 type Unmounted = Pick<RestoreInput, "volumes"> & { readonly drives: readonly string[] };
@@ -117,12 +117,11 @@ export class SandboxStarts {
     // The restore itself reports a record that cannot be read.
     const { awaitsImage = false } = (await readSnapshot(snapshot).catch(() => undefined)) ?? {};
     if (volumes.length > DEFAULT_DRIVES) return awaitsImage || mayStartAnew;
-    if (!awaitsImage || !isEarlierAgent(snapshot.versions.agent_version)) return false;
-    // Such an agent checks no permissions in served volumes, and makes no containers.
+    if (!awaitsImage || !lacksContainers(snapshot.versions.agent_version)) return false;
     const assets = await this.#vms.deps.hypervisor
       .assets(getArchitecture(guest))
       .catch(() => undefined);
-    return assets !== undefined && !isEarlierAgent(assets.versions.agent_version);
+    return assets !== undefined && !lacksContainers(assets.versions.agent_version);
   }
 
   /** The sandbox keeps links to the files of the snapshot that is made for it. */

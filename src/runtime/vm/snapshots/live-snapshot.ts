@@ -3,7 +3,6 @@ import { rm } from "node:fs/promises";
 import { explainFailure, isAppError, type DriverSnapshot } from "../../../domain/index.ts";
 import { createDiskFolder } from "../../disk/disk-folder.ts";
 import { toSealedPart } from "../../disk/layered-disks.ts";
-import { supportsConnections } from "../../guest/guest-agent.ts";
 import { saveVolumes } from "../folders/saved-volumes.ts";
 import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
 import {
@@ -12,12 +11,17 @@ import {
   vmDisk,
   type BackingSnapshot,
 } from "../folders/vm-folder.ts";
-import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
+import { SYNC_TIMEOUT_MS, syncGuest } from "../guests/guest-sync.ts";
 import { findKernelNote } from "../guests/kernel-note.ts";
 import { ProgramHold, type HoldPolicy } from "../guests/program-hold.ts";
 import type { SaveHold, SaveTimings, WrittenDisk } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
+import {
+  recordsRunningVersions,
+  supportsConnections,
+  syncLegacyGuest,
+} from "../../old-guests/index.ts";
 
 /**
  * The sandbox keeps running in any case.
@@ -88,11 +92,11 @@ export async function snapshotLive(
 }
 
 /**
- * A VM that an earlier release has started lacks the record of what it runs with.
- * @throws AppError driver_unavailable for such a VM, while no VM can be started
+ * Returns the versions with which the VM runs.
+ * @throws AppError driver_unavailable if its record lacks them, while no VM can be started
  */
 export async function readVersions({ record: { origin }, hypervisor }: LiveSandbox) {
-  if ("cpu_features" in origin.versions.extra) return origin.versions;
+  if (recordsRunningVersions(origin.versions)) return origin.versions;
   return (await hypervisor.launcher()).restoreVersions(origin.versions, origin);
 }
 
@@ -184,7 +188,7 @@ export async function flushGuest(live: LiveSandbox, agentVersion: string): Promi
   const began = clock.monotonic();
   const unsynced = supportsConnections(agentVersion)
     ? await syncGuest(live)
-    : await syncLegacyGuest({ ...live, agentVersion });
+    : await syncLegacyGuest({ ...live, agentVersion }, SYNC_TIMEOUT_MS);
   const took = Math.round(clock.monotonic() - began);
   onStep(unsynced === "" ? `the guest flushed its filesystems in ${took} ms` : unsynced);
   return unsynced;

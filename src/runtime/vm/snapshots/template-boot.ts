@@ -39,6 +39,7 @@ import type { ChangeableStart } from "../guests/start-changes.ts";
 import type { BootConfig, BootedVm, PortMap, RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import { awaitIdle } from "../supervision/idle.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
+import { assertBootable } from "../../old-guests/index.ts";
 
 /** From the agent's first response to the guest's command. This takes about a second. */
 const COMMAND_START_MS = 120_000;
@@ -66,13 +67,6 @@ export interface TemplateBoot
   readonly watchDisk?: WatchBoot;
   /** Present for the start of a sandbox. */
   readonly changes?: ChangeableStart | undefined;
-}
-
-/** Refuses the agents before 1.2, which would never respond to the request to start the command. */
-function assertBootable({ installCommand, versions }: GuestAssets): void {
-  if (!/^1\.[01]\.\d+\+/.test(versions.agent_version)) return;
-  const text = `the guest files are those of an earlier release; run: ${installCommand}`;
-  throw new AppError("guest_assets_missing", text);
 }
 
 /**

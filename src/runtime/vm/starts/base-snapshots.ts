@@ -7,7 +7,6 @@ import { hash } from "node:crypto";
 import { chmod, link, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
-  AppError,
   type ComponentVersions,
   type DriverSnapshot,
   type GuestSize,
@@ -32,7 +31,7 @@ import {
   createDiskFolder,
 } from "../../disk/disk-folder.ts";
 import { toSealedPart } from "../../disk/layered-disks.ts";
-import { canBootBase } from "../../guest/guest-agent.ts";
+import { agentVersion } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { assertKernelFits, getMinMemoryMib } from "../../guest/kernel-memory.ts";
 import { MEMORY_FILES } from "../../memory/saved-memory.ts";
@@ -48,6 +47,7 @@ import type { RestoreDeps, SnapshotRecord } from "../hypervisor.ts";
 import { withBootSpace } from "./boot-space.ts";
 import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
 import type { WorkQueues } from "../../../system/work/work-queues.ts";
+import { assertBootsBase } from "../../old-guests/index.ts";
 
 export interface SizeClass {
   readonly max: GuestSize;
@@ -306,11 +306,7 @@ export class BaseSnapshots {
     const { hypervisor } = this.#deps;
     const launcher = await hypervisor.launcher();
     const assets = await hypervisor.assets(architecture);
-    if (!canBootBase(assets.versions.agent_version, assets.record.architecture)) {
-      const hint = `on that node, run: ${assets.installCommand}`;
-      const what = "the node's guest files are from another release";
-      throw new AppError("size_unavailable", what, { meta: { hint } });
-    }
+    assertBootsBase(assets, agentVersion(assets.record.architecture));
     const versions = launcher.bootVersions(assets);
     const inputs = JSON.stringify([
       assets.versions,
@@ -385,7 +381,7 @@ export class BaseSnapshots {
   }
 
   /**
-   * Removes the bases that nothing has used lately, such as those of earlier versions. Never
+   * Removes the bases that nothing has used lately, such as those of replaced guest files. Never
    * rejects.
    */
   collect(): Promise<void> {

@@ -9,7 +9,6 @@ import {
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../system/durable.ts";
 import { warmUp } from "../../agent/warm-up.ts";
-import { supportsConnections } from "../../guest/guest-agent.ts";
 import { alreadyExists, markSandboxFolder } from "../folders/sandbox-folders.ts";
 import { backingFile, type BackingSnapshot } from "../folders/vm-folder.ts";
 import {
@@ -26,6 +25,7 @@ import { listStateFiles, readIntactSnapshot } from "../folders/snapshot-record.t
 import { toGuestLimit } from "../guest-limit.ts";
 import { assignImage } from "./warm-bases.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
+import { supportsConnections } from "../../old-guests/index.ts";
 
 /** A guest normally needs less than a second. */
 const WARM_UP_MS = 30_000;

@@ -64,7 +64,7 @@ export interface WorkerRole {
 
 /** A running sandbox whose lock the caller holds. */
 export interface LiveSandbox extends Control, VmDeps {
-  /** Connects to the agent, if that is 1.2 or later. */
+  /** Connects to the agent, if it `supportsConnections`. */
   readonly connect: () => Promise<AgentConnection>;
   readonly agents: Pick<AgentConnections, "findReady">;
   readonly caches: Pick<CacheWatch, "reclaimForSave">;

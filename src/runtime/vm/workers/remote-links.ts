@@ -1,10 +1,9 @@
 /** The main thread's side of a guest's links. */
 import type { GuestLinks } from "../../../domain/index.ts";
 import { expose, type Remote } from "../../../system/threads/remote.ts";
-import { LINKS_PROTOCOL } from "../../agent/agent-links.ts";
-import { assertProtocol } from "../../agent/guest-options.ts";
 import { MessageCounters } from "./message-counters.ts";
 import type { ServedGuest } from "./served-guest.ts";
+import { assertAgentCan } from "../../old-guests/index.ts";
 
 const ignore = (): void => undefined;
 
@@ -16,7 +15,7 @@ export function createRemoteLinks(guest: Remote<ServedGuest>, protocol: number):
       return { ...link, closed: link.closed.catch(ignore) };
     },
     attachFolder(folder, inner, onRequest) {
-      assertProtocol({ protocol }, LINKS_PROTOCOL, "a client's folders");
+      assertAgentCan({ protocol }, "link", "a client's folders");
       const [id, counters] = [++lastId, new MessageCounters()];
       let isOpen = true;
       const onMessage = (request: Uint8Array): void => {

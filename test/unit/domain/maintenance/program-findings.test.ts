@@ -1,9 +1,9 @@
 import { expect, it } from "vitest";
-import { EARLIER_CONFINEMENT, outdatedGuestsFinding } from "../../../../src/domain/index.ts";
+import { WEAK_CONFINEMENT, outdatedGuestsFinding } from "../../../../src/domain/index.ts";
 
 it.each([
-  [EARLIER_CONFINEMENT, true, true],
-  [EARLIER_CONFINEMENT, false, false],
+  [WEAK_CONFINEMENT, true, true],
+  [WEAK_CONFINEMENT, false, false],
   ["libslirp", true, false],
 ])("with %s and an open API (%s), doctor asks for a token: %s", (replaced, isApiOpen, asks) => {
   const { detail, fix } = outdatedGuestsFinding([{ id: "box", replaced: [replaced] }], isApiOpen);

@@ -2,9 +2,10 @@
 import { Duplex } from "node:stream";
 import { expect, test } from "vitest";
 import { AgentConnection } from "../../../../src/runtime/agent/agent-connection.ts";
-import { AgentLinks, LINKS_PROTOCOL } from "../../../../src/runtime/agent/agent-links.ts";
+import { AgentLinks } from "../../../../src/runtime/agent/agent-links.ts";
 import { realClock } from "../../../support/real-clock.ts";
 
+const LINKS_PROTOCOL = 3;
 const LOST = { code: "sandbox_unavailable", message: "the connection to the sandbox was lost" };
 const random = { bytes: (length: number) => new Uint8Array(length), uuid: () => "" };
 

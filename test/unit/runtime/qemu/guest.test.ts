@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { restoreMessage } from "../../../../src/runtime/agent/legacy-agent.ts";
+import { restoreMessage } from "../../../../src/runtime/old-guests/legacy-agent.ts";
 import { toMachineConfig, vmArguments } from "../../../../src/runtime/qemu/command.ts";
 import { MICROVM } from "../../../../src/runtime/qemu/machines/microvm.ts";
 import { readConsole } from "../../../../src/runtime/vm/guests/console.ts";

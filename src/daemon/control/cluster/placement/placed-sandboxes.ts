@@ -21,11 +21,11 @@ interface PlacedDeps extends NodeDeps<"records" | "nodes"> {
   readonly starts: Pick<LocalStarts, "onMonitoredStart">;
   readonly moves: Pick<Moves, "moveSandbox">;
   readonly durability: Pick<Durability, "absentDeletions" | "lostSandboxes">;
-  readonly isEarlierAgent: (version: string) => boolean;
+  readonly lacksContainers: (version: string) => boolean;
 }
 
 export function createPlacedSandboxes(deps: PlacedDeps): SandboxService {
-  const { nodes, local, scheduler, admitted, starts, moves, durability, isEarlierAgent } = deps;
+  const { nodes, local, scheduler, admitted, starts, moves, durability, lacksContainers } = deps;
   const { absentDeletions } = durability;
   return {
     ...local,
@@ -46,7 +46,7 @@ export function createPlacedSandboxes(deps: PlacedDeps): SandboxService {
       );
       const started = await scheduler.run(sized, context, { ...options, preferredNode });
       const node = nodes.get(started.node_id);
-      return node && isEarlierAgent(node.agent_version)
+      return node && lacksContainers(node.agent_version)
         ? withIgnoredOptions(started, request)
         : started;
     },

@@ -227,3 +227,15 @@ describe("an arm64 guest with KVM", () => {
     expect(judge(before.ofBoot, toReleasedNode(after))).toContain("a processor of Arm part");
   });
 });
+
+it("the CPU model of an emulated guest is that of QEMU, on every host with this version", () => {
+  const model = { model: "max", identity: "", digest: "", models: [] };
+  const cpu = { ...model, features: [], offered: [], missing: [], nested: [] };
+  const describeModel = (qemuVersion: string, vendor: string) => {
+    const qemu = { qemuVersion, cpuinfo: `vendor_id\t: ${vendor}\nflags\t: fpu\n` };
+    return new GuestVersions(qemu, { accelerator: "tcg", cpu }, false).published["cpu_model"];
+  };
+  expect(describeModel("7.2.22", "GenuineIntel")).toBe("max of QEMU 7.2.22");
+  expect(describeModel("7.2.22", "AuthenticAMD")).toBe("max of QEMU 7.2.22");
+  expect(describeModel("8.0.0", "AuthenticAMD")).toBe("max of QEMU 8.0.0");
+});

@@ -1,13 +1,15 @@
 import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
-import { restoreMessage, syncMessage } from "../../../../../src/runtime/agent/legacy-agent.ts";
-import { agentVersion, canSync } from "../../../../../src/runtime/guest/guest-agent.ts";
-import { isAgentListening } from "../../../../../src/runtime/qemu/agent-channel.ts";
 import {
-  SYNC_TIMEOUT_MS,
+  restoreMessage,
   syncLegacyGuest,
-} from "../../../../../src/runtime/vm/guests/guest-sync.ts";
-import { realClock } from "../../../../support/real-clock.ts";
+  syncMessage,
+} from "../../../../src/runtime/old-guests/legacy-agent.ts";
+import { agentVersion } from "../../../../src/runtime/guest/guest-agent.ts";
+import { isAgentListening } from "../../../../src/runtime/qemu/agent-channel.ts";
+import { SYNC_TIMEOUT_MS } from "../../../../src/runtime/vm/guests/guest-sync.ts";
+import { realClock } from "../../../support/real-clock.ts";
+import { canSync } from "../../../../src/runtime/old-guests/agent-versions.ts";
 
 const random = { bytes: (length: number) => new Uint8Array(length).fill(7), uuid: () => "" };
 /** A clock on which time passes only when the test says so. */
@@ -38,20 +40,21 @@ function guest(says: (message: Buffer) => readonly (Buffer | string)[], port = "
   const about = { vm, agentVersion: agentVersion(), agent, random, signal };
   return about;
 }
+const sync = (on: Parameters<typeof syncLegacyGuest>[0]) => syncLegacyGuest(on, SYNC_TIMEOUT_MS);
 const answer = (message: Buffer) => message.subarray(16, 20);
 
 describe("asking a guest to flush", () => {
   test("succeeds when its agent returns the token, whatever comes before it", async () => {
     const on = guest((message) => ["k", answer(message).subarray(0, 1), answer(message), "r"]);
-    expect(await syncLegacyGuest({ ...on, clock: realClock })).toBe("");
+    expect(await sync({ ...on, clock: realClock })).toBe("");
     const inPieces = guest((message) => [...answer(message)].map((byte) => Buffer.from([byte])));
-    expect(await syncLegacyGuest({ ...inPieces, clock: realClock })).toBe("");
+    expect(await sync({ ...inPieces, clock: realClock })).toBe("");
   });
 
   test("fails after the timeout", async () => {
     const { clock, pass, due } = stillClock();
     const on = guest(() => ["k", Buffer.from([0x81, 0x82, 0x83, 0x84])]);
-    const asked = syncLegacyGuest({ ...on, clock });
+    const asked = sync({ ...on, clock });
     await expect.poll(() => due.map(({ ms }) => ms)).toEqual([SYNC_TIMEOUT_MS]);
     pass();
     expect(await asked).toBe("the guest did not flush within 20 s");
@@ -59,21 +62,17 @@ describe("asking a guest to flush", () => {
 
   test("is skipped when the agent is too old, has ended or cannot be reached", async () => {
     const on = { ...guest(() => []), clock: realClock };
-    expect(await syncLegacyGuest({ ...on, agentVersion: "1.0.0+dda2426e" })).toMatch(
-      /1\.0\.0.* cannot/,
-    );
-    expect(await syncLegacyGuest({ ...on, agentVersion: "" })).toMatch(/cannot flush/);
+    expect(await sync({ ...on, agentVersion: "1.0.0+dda2426e" })).toMatch(/1\.0\.0.* cannot/);
+    expect(await sync({ ...on, agentVersion: "" })).toMatch(/cannot flush/);
     const gone = { ...guest(() => [], "guest off"), clock: realClock };
-    expect(await syncLegacyGuest(gone)).toBe("the guest's agent is not running");
+    expect(await sync(gone)).toBe("the guest's agent is not running");
     const nobody = { ...guest(() => []), agent: undefined, clock: realClock };
-    expect(await syncLegacyGuest(nobody)).toMatch(/^the guest's agent could not be reached/);
+    expect(await sync(nobody)).toMatch(/^the guest's agent could not be reached/);
     const ended = guest(() => {
       ended.agent.destroy();
       return [];
     });
-    expect(await syncLegacyGuest({ ...ended, clock: realClock })).toMatch(
-      /connection .* was closed/,
-    );
+    expect(await sync({ ...ended, clock: realClock })).toMatch(/connection .* was closed/);
   });
 
   test("ends when the caller aborts", async () => {
@@ -82,7 +81,7 @@ describe("asking a guest to flush", () => {
       abort.abort(new Error("no longer wanted"));
       return [];
     });
-    const asked = syncLegacyGuest({ ...on, clock: realClock, signal: abort.signal });
+    const asked = sync({ ...on, clock: realClock, signal: abort.signal });
     await expect(asked).rejects.toThrow("no longer wanted");
   });
 });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
-import { cpuModel } from "../../../../../src/runtime/qemu/host/cpu-model.ts";
-import { evaluateCompat, versionDeltas } from "../../../../../src/domain/index.ts";
+import { describeCpuByFlags } from "../../../../src/runtime/old-guests/cpu-model.ts";
+import { evaluateCompat, versionDeltas } from "../../../../src/domain/index.ts";
 
 const cpuinfo = (change: Readonly<Record<string, string>> = {}): string => {
   const fields: Readonly<Record<string, string>> = {
@@ -17,9 +17,7 @@ const cpuinfo = (change: Readonly<Record<string, string>> = {}): string => {
   const block = Object.entries(fields).map(([name, value]) => `${name}\t: ${value}\n`);
   return `${block.join("")}\n${block.join("").replace("processor\t: 0", "processor\t: 1")}\n`;
 };
-const QEMU = "7.2.22";
-const kvm = (change?: Readonly<Record<string, string>>) =>
-  cpuModel("kvm", "max", { qemuVersion: QEMU, cpuinfo: cpuinfo(change) });
+const kvm = (change?: Readonly<Record<string, string>>) => describeCpuByFlags(cpuinfo(change));
 
 describe("the CPU model of a guest", () => {
   it("under KVM has the host's vendor, family, model, stepping and a digest of its flags", () => {
@@ -41,17 +39,8 @@ describe("the CPU model of a guest", () => {
     expect(kvm(same)).toBe(kvm());
   });
 
-  it("under TCG is that of QEMU, and the same on every host with this version", () => {
-    const other = cpuinfo({ vendor_id: "AuthenticAMD" });
-    const tcg = cpuModel("tcg", "max", { qemuVersion: QEMU, cpuinfo: cpuinfo() });
-    expect(tcg).toBe("max of QEMU 7.2.22");
-    expect(cpuModel("tcg", "max", { qemuVersion: QEMU, cpuinfo: other })).toBe(tcg);
-    expect(cpuModel("tcg", "max", { qemuVersion: "8.0.0", cpuinfo: other })).not.toBe(tcg);
-  });
-
-  it("is unknown without an accelerator or CPU information", () => {
-    expect(cpuModel(undefined, "max", { qemuVersion: QEMU, cpuinfo: cpuinfo() })).toBe("");
-    expect(cpuModel("kvm", "max", { qemuVersion: QEMU, cpuinfo: "" })).toBe("");
+  it("is unknown without CPU information", () => {
+    expect(describeCpuByFlags("")).toBe("");
   });
 });
 

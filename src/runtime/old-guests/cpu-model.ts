@@ -1,24 +1,16 @@
 /**
- * Describes the CPU that a guest sees as earlier releases did, whose snapshots have no list of
- * features. Under KVM, `-cpu max` depends on the host's CPU; under TCG it is QEMU's own.
+ * Snapshots of 0.1.0 that were made with KVM have no list of features. They name the host's CPU by
+ * the flags of its kernel, and fit a node that publishes the same text.
  */
 import { createHash } from "node:crypto";
-import type { Accelerator } from "../machines/machine-type.ts";
 
 const IDENTITY = ["vendor_id", "cpu family", "model", "stepping"];
 
-/** @param cpuinfo content of `/proc/cpuinfo`, possibly incomplete */
-export function cpuModel(
-  accelerator: Accelerator | undefined,
-  cpu: string,
-  { qemuVersion, cpuinfo }: { readonly qemuVersion: string; readonly cpuinfo: string },
-): string {
-  if (accelerator === undefined) return "";
-  return accelerator === "tcg" ? `${cpu} of QEMU ${qemuVersion}` : hostCpu(cpuinfo);
-}
-
-/** Returns a blank, which stands for an unknown version, when the host does not report its CPU. */
-function hostCpu(cpuinfo: string): string {
+/**
+ * Returns a blank, which stands for an unknown version, when the host does not report its CPU.
+ * @param cpuinfo content of `/proc/cpuinfo`, possibly incomplete
+ */
+export function describeCpuByFlags(cpuinfo: string): string {
   const [first = ""] = cpuinfo.split(/\n\s*\n/);
   const fields = new Map(
     first.split("\n").map((line) => {

@@ -6,11 +6,20 @@
  */
 import assert from "node:assert/strict";
 import type { Duplex } from "node:stream";
-import { type Clock, withTimeLimit, type TimeLimit } from "../../domain/index.ts";
-import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
+import {
+  type Clock,
+  type Random,
+  type TimeLimit,
+  errorText,
+  withTimeLimit,
+} from "../../domain/index.ts";
+import { canSync } from "./agent-versions.ts";
 
+const ENTROPY_BYTES = 64;
+/** The agent responds in milliseconds. A guest without a running agent must not delay a restore. */
+const RESTORE_TIMEOUT_MS = 2_000;
 /** The response to `restoreMessage`. */
-const LEGACY_DONE = "k";
+const RESTORED = "k";
 
 /**
  * Builds the message for a restored guest.
@@ -30,7 +39,7 @@ export function restoreMessage(epochMs: number, entropy: Uint8Array): Buffer {
 }
 
 /** @returns false if the channel ends before these bytes, and undefined when the time is over */
-export function awaitLegacyResponse(
+function awaitResponse(
   channel: Duplex,
   response: Buffer,
   limit: TimeLimit,
@@ -50,13 +59,18 @@ export function awaitLegacyResponse(
   return withTimeLimit(heard, limit).finally(release);
 }
 
-/** Waits for the response to `restoreMessage`. Resolves false when it does not come in time. */
-export async function awaitLegacyDone(channel: Duplex, clock: Clock, ms: number): Promise<boolean> {
-  return (await awaitLegacyResponse(channel, Buffer.from(LEGACY_DONE), { clock, ms })) === true;
+/** Gives a restored guest the time and entropy. Resolves false unless the agent confirms in time. */
+export async function initializeLegacyGuest(
+  channel: Duplex,
+  { clock, random }: { readonly clock: Clock; readonly random: Random },
+): Promise<boolean> {
+  const response = awaitResponse(channel, Buffer.from(RESTORED), { clock, ms: RESTORE_TIMEOUT_MS });
+  channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
+  return (await response) === true;
 }
 
 /** Length of the agent's response to a sync request. */
-export const SYNC_WORD_BYTES = 4;
+const SYNC_WORD_BYTES = 4;
 
 /**
  * Builds the message that asks the agent to flush the guest's filesystems. Its time and its number
@@ -73,4 +87,56 @@ export function syncMessage(token: Uint8Array): { message: Buffer; response: Buf
   message.writeBigInt64LE(-1n, 8);
   message.set(response, 16);
   return { message, response };
+}
+
+interface LegacyGuest {
+  readonly vm: {
+    connectAgent(): Promise<Duplex>;
+    isAgentListening(): Promise<boolean>;
+  };
+  /** Version of the agent that the guest was booted with. */
+  readonly agentVersion: string;
+  /** The host's end of the agent's port. Absent when another daemon started the guest. */
+  readonly agent: Duplex | undefined;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Asks the agent to flush the guest's file systems.
+ * @returns a blank when everything is on the disk, otherwise the reason why not, as a message for
+ *   users
+ * @throws the signal's reason
+ */
+export async function syncLegacyGuest(guest: LegacyGuest, timeoutMs: number): Promise<string> {
+  const { agentVersion: version, agent, signal } = guest;
+  signal.throwIfAborted();
+  if (!canSync(version))
+    return `the guest's agent ${version} cannot flush; this needs 1.1.0 or later`;
+  let own: Duplex | undefined;
+  try {
+    if (!(await guest.vm.isAgentListening())) return "the guest's agent is not running";
+    const channel =
+      agent === undefined || agent.destroyed ? (own = await guest.vm.connectAgent()) : agent;
+    return await requestSync(guest, channel, timeoutMs);
+  } catch (error) {
+    signal.throwIfAborted();
+    return `the guest's agent could not be reached: ${errorText(error)}`;
+  } finally {
+    own?.destroy();
+  }
+}
+
+async function requestSync(
+  { clock, random, signal }: LegacyGuest,
+  channel: Duplex,
+  ms: number,
+): Promise<string> {
+  const { message, response } = syncMessage(random.bytes(SYNC_WORD_BYTES));
+  channel.on("error", () => undefined);
+  channel.write(message);
+  const isDone = await awaitResponse(channel, response, { clock, ms, signal });
+  if (isDone === undefined) return `the guest did not flush within ${ms / 1_000} s`;
+  return isDone ? "" : "the connection to the guest's agent was closed";
 }

@@ -1,0 +1,37 @@
+/**
+ * All that the runtime knows about the guests of earlier releases. A saved guest keeps the agent and
+ * the devices of its boot, and a running VM keeps its QEMU, its filter and its files, so none of
+ * this can be converted. docs/internals/old-guests.md has an overview.
+ */
+export { AGENT_CANNOT_RESIZE, agentCan, assertAgentCan } from "./agent-features.ts";
+export {
+  assertBootable,
+  assertBootsBase,
+  assertSupportsConnections,
+  lacksContainers,
+  mayHoldPrograms,
+  supportsConnections,
+} from "./agent-versions.ts";
+export { describeCpuByFlags } from "./cpu-model.ts";
+export { needsUnusedDevices } from "./devices.ts";
+export {
+  findUnnamedRootfsNode,
+  isFlatDiskVm,
+  isFlatSaveNode,
+  linkIntoScratch,
+  markFlatDiskVm,
+  removeScratchLinks,
+  toFlatNodeName,
+} from "./flat-disk-vm.ts";
+export { findDeadlineInNote, killAt, toKillScript } from "./kills.ts";
+export { initializeLegacyGuest, syncLegacyGuest } from "./legacy-agent.ts";
+export {
+  QEMU_MAKES_OWN_SOCKETS,
+  UNNAMED_FILTER_VERSION,
+  canHaveFilter,
+  filterOpensListeners,
+  listenOnAgentPort,
+  recordsRunningVersions,
+  unfilterableError,
+} from "./running-vms.ts";
+export { attachUnkept, isOldIdleProcess, listEarlyMountPoints } from "./workarounds.ts";
