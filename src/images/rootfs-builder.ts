@@ -1,4 +1,5 @@
 /** Implements `RootfsBuilder`. Each build runs in threads of its own (thread-build.ts). */
+import { hash } from "node:crypto";
 import type {
   Clock,
   PackedBuildHooks,
@@ -6,13 +7,13 @@ import type {
   ResolvedImage,
   RootfsBuilder,
   RootfsBuildOptions,
+  LayerDescriptor,
 } from "../domain/index.ts";
-import { isAppError } from "../domain/core.ts";
+import { isAppError, PART_KEY_CHARACTERS } from "../domain/core.ts";
 import { usableCores } from "../system/processes/own-limits.ts";
 import { BuildMeter } from "./build-meter.ts";
 import { THREAD_ENTRY } from "./build-threads.ts";
 import { FREE_BYTES } from "./free-space.ts";
-import { listLayerKeys } from "./layer-keys.ts";
 import { LAYER_LIMITS, type LayerLimits } from "../formats/tar/limits.ts";
 import { evenPieces, ownMemory } from "../formats/compression/pieces.ts";
 import { withLocationInMessage } from "../formats/image-error.ts";
@@ -32,6 +33,34 @@ export interface RootfsBuilderDeps {
   readonly threadEntry?: URL | null;
   /** Number of cores that a build may use. Defaults to those of the process. */
   readonly cores?: number;
+}
+
+/** The version of the placement of file data, which both formats of images have in common. */
+const DATA_VERSION = 1;
+/** Increase it when a state's encoding changes, or what a layer leaves in a state. */
+const STATE_VERSION = 1;
+
+/**
+ * Names the states of a conversion after each of its layers. A key includes the blob and not only
+ * its content, because the extents of very large files depend on where the pieces of the decoded
+ * blob end. It includes the project, so that nobody gets another project's layer by naming its
+ * digest.
+ */
+function listLayerKeys(
+  layers: readonly LayerDescriptor[],
+  project: string | undefined,
+  limits: LayerLimits,
+): string[] {
+  const keys: string[] = [];
+  let chain = JSON.stringify([DATA_VERSION, STATE_VERSION, limits, project ?? null]);
+  for (const { digest, diffId, sizeBytes, compression } of layers) {
+    if (diffId === "") break;
+    // The blob decides about its compression, whatever a manifest declares.
+    const blob = digest === "" ? compression : digest;
+    chain = hash("sha256", JSON.stringify([chain, blob, diffId, sizeBytes]));
+    keys.push(chain.slice(0, PART_KEY_CHARACTERS));
+  }
+  return keys;
 }
 
 export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBuilder> {

@@ -1,6 +1,6 @@
 /** Real services over an in-memory catalog, as far as they read it, and the API over them. */
 import { createArtifactService } from "../../src/daemon/control/artifacts/artifact-service.ts";
-import { createNodeService } from "../../src/daemon/control/cluster/node-service.ts";
+import { createNodeService } from "../../src/daemon/control/records/nodes.ts";
 import { createJobService } from "../../src/daemon/control/jobs/job-service.ts";
 import { createSnapshotService } from "../../src/daemon/control/snapshots/snapshot-service.ts";
 import { createTagService } from "../../src/daemon/control/templates/tags.ts";

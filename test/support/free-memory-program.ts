@@ -3,7 +3,7 @@
  * at the end of an arena, and between used blocks.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { limitFreeMemory } from "../../src/daemon/host/allocator.ts";
+import { limitFreeMemory } from "../../src/daemon/host/process-memory.ts";
 import { freeBuffer } from "../../src/system/free-buffer.ts";
 
 const MIB = 1024 ** 2;

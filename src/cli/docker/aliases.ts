@@ -1,7 +1,7 @@
 /** The commands that users of docker type first. Each covers the whole cluster. */
 import { InvalidArgumentError, Option, type Command } from "commander";
 import { collect, withJson, type CliContext, type CommandTable } from "../kit/context.ts";
-import { platformOption } from "../kit/platform-flag.ts";
+import { platformOption } from "../kit/shared-flags.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { addPullFlags, IMAGE_FORMS } from "../sandboxes/run-flags.ts";
 import type { PullFlags } from "../pull/pull-many.ts";

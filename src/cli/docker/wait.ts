@@ -3,7 +3,7 @@ import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../../client/api/client.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { plain } from "../../client/api/plain-text.ts";
-import { awaitExitCode } from "../../client/sandboxes/exit-code.ts";
+import { awaitExitCode } from "../../client/sandboxes/lifecycle.ts";
 
 /** Prints in the order of `ids`. @throws ExitCode if a sandbox was not found */
 export async function printExitCodes(

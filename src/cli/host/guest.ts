@@ -7,7 +7,7 @@ import { daemonDataDir, namedDataDir, userDataDir } from "../../system/data-fold
 import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../daemon/host/guest-folder.ts";
 import type { CliIo } from "../../client/api/io.ts";
-import { platformOption } from "../kit/platform-flag.ts";
+import { platformOption } from "../kit/shared-flags.ts";
 
 interface InstallFlags {
   kernel?: string;

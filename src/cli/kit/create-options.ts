@@ -9,10 +9,9 @@ import type { CreateFromImageRequest } from "../../domain/index.ts";
 import { collect } from "./context.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { readLabels, readVariables, withEnvFile, withLabelFile, type Pair } from "./pair-files.ts";
-import { platformOption } from "./platform-flag.ts";
+import { platformOption, CPU_UNIT } from "./shared-flags.ts";
 import { mebibytes, wholeSeconds } from "./quantities.ts";
 import { absoluteReference, registryPassword } from "../../client/sandboxes/image-source.ts";
-import { CPU_UNIT } from "./cpu-flag.ts";
 
 export interface CreateFlags {
   readonly image: string;

@@ -2,10 +2,10 @@
 import { Command, InvalidArgumentError } from "commander";
 import { parseSizeBytes } from "../../domain/core.ts";
 import { type HostFolder, toGuestFolder } from "../../client/folders/host-folder.ts";
-import { parseExtraHost } from "../../client/sandboxes/extra-host.ts";
+import { parseExtraHost } from "../../client/sandboxes/docker-values.ts";
 import { collect } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
-import { collectUlimit } from "../kit/ulimit-flag.ts";
+import { collectUlimit } from "../kit/shared-flags.ts";
 
 export interface GuestFlags {
   readonly hostname?: string;

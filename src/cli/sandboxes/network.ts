@@ -7,7 +7,7 @@ import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
 import type { Client } from "../../client/api/client.ts";
-import { parseLink } from "../../client/sandboxes/link.ts";
+import { parseLink } from "../../client/sandboxes/docker-values.ts";
 
 interface CreateFlags {
   internal?: true;

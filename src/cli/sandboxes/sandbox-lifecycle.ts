@@ -6,7 +6,7 @@ import { withJson, type CliContext } from "../kit/context.ts";
 import { pair, positive } from "../kit/create-options.ts";
 import { recoveryText } from "../kit/durable-flags.ts";
 import { readLabels } from "../kit/pair-files.ts";
-import { platformOption } from "../kit/platform-flag.ts";
+import { platformOption } from "../kit/shared-flags.ts";
 import { orWord, wholeSeconds } from "../kit/quantities.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";

@@ -1,6 +1,6 @@
 /** `sandbox network`: shows or changes the rules for what a running sandbox may reach. */
 import type { Command } from "commander";
-import { parseLink } from "../../client/sandboxes/link.ts";
+import { parseLink } from "../../client/sandboxes/docker-values.ts";
 import { AppError, formatNetworkRules, formatNoWayOut } from "../../domain/core.ts";
 import type { NetworkChange, SandboxInfo } from "../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";

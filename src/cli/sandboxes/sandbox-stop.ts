@@ -7,8 +7,7 @@ import { ExitCode } from "../../client/api/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { signalNumber } from "../../client/sandboxes/signal-number.ts";
 import { plain } from "../../client/api/plain-text.ts";
-import { deleteContainer } from "../../client/sandboxes/container-deletion.ts";
-import { changeSandbox } from "../../client/sandboxes/lifecycle.ts";
+import { deleteContainer, changeSandbox } from "../../client/sandboxes/lifecycle.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
 const CONCURRENCY = 8;

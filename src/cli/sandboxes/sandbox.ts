@@ -37,7 +37,7 @@ import {
   toEgress,
 } from "./sandbox-egress.ts";
 import { registerStop } from "./sandbox-stop.ts";
-import { deleteSandbox } from "../../client/sandboxes/deletion.ts";
+import { deleteSandbox } from "../../client/sandboxes/lifecycle.ts";
 import { registerCopy } from "./sandbox-copy.ts";
 import {
   readLabels,

@@ -12,7 +12,7 @@ import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { followJob, requireReady } from "../../client/api/job-follow.ts";
 import { withOnDemand } from "../kit/create-options.ts";
 import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
-import { platformOption } from "../kit/platform-flag.ts";
+import { platformOption } from "../kit/shared-flags.ts";
 import { json, lines } from "../kit/table.ts";
 import { withWait } from "../kit/template-args.ts";
 

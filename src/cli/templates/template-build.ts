@@ -4,11 +4,9 @@ import type { BuildFlags } from "./build-run.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { pair, port, positive } from "../kit/create-options.ts";
 import { withLabelFile } from "../kit/pair-files.ts";
-import { platformOption } from "../kit/platform-flag.ts";
+import { platformOption, CPU_UNIT, warnAboutSmallCpu, collectUlimit } from "../kit/shared-flags.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { withStorageFlags } from "../kit/storage-flags.ts";
-import { CPU_UNIT, warnAboutSmallCpu } from "../kit/cpu-flag.ts";
-import { collectUlimit } from "../kit/ulimit-flag.ts";
 
 export function registerBuild(group: Command, context: CliContext): void {
   withStorageFlags(withLabelFile(withJson(group.command("build"))))

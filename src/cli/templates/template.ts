@@ -13,7 +13,7 @@ import { registerExport } from "./bundle.ts";
 import type { Client } from "../../client/api/client.ts";
 import { networkText } from "../cubemastercli/responses.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
-import { warnAboutSmallCpu } from "../kit/cpu-flag.ts";
+import { warnAboutSmallCpu } from "../kit/shared-flags.ts";
 import { followJob, requireReady } from "../../client/api/job-follow.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { jobLines, printJobResult } from "../kit/job-result.ts";

@@ -1,8 +1,8 @@
 /** Sends one request over plain HTTP. */
 import type { ClientRequest, IncomingMessage, RequestOptions } from "node:http";
+import type { Socket } from "node:net";
 import type { ConnectSignal } from "../../system/http-agent.ts";
 import { openSocketAddress } from "../../system/socket-address.ts";
-import { keepEarlyResponse } from "./early-response.ts";
 import type { RequestBody } from "./request-body.ts";
 import type { CallOptions } from "./route-types.ts";
 
@@ -40,6 +40,32 @@ export function destroyOnAbort(
   if (signal.aborted) return void destroy();
   signal.addEventListener("abort", destroy, { once: true });
   request.once("close", () => signal.removeEventListener("abort", destroy));
+}
+
+type WriteCallback = (error?: NodeJS.ErrnoException | null) => void;
+
+const CLOSED_BY_PEER = new Set(["EPIPE", "ECONNRESET"]);
+
+/**
+ * The daemon may refuse a request and close the connection while the client still sends the body.
+ * Node.js destroys a socket as soon as a write fails, and so would drop the unread refusal. Delays
+ * the failure of a write until the request's socket has read all that the daemon has sent.
+ */
+function keepEarlyResponse(request: ClientRequest): void {
+  // After a success, the reader may be waiting for the writer, which must then learn of the failure.
+  let isAccepted = false;
+  request.once("response", ({ statusCode = 0 }) => (isAccepted = statusCode < 400));
+  request.once("socket", (socket: Socket) => {
+    const delay =
+      (done: WriteCallback): WriteCallback =>
+      (error) => {
+        if (isAccepted || socket.destroyed || !CLOSED_BY_PEER.has(error?.code ?? "")) done(error);
+        else socket.once("close", () => done(error));
+      };
+    const [write, writev] = [socket._write.bind(socket), socket._writev?.bind(socket)];
+    socket._write = (chunk, encoding, done) => write(chunk, encoding, delay(done));
+    if (writev !== undefined) socket._writev = (chunks, done) => writev(chunks, delay(done));
+  });
 }
 
 /** Resolves when the response headers have arrived. Later errors surface on the response. */

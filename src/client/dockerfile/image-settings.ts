@@ -7,10 +7,9 @@ import {
   parseDurationMs,
 } from "../../domain/core.ts";
 import type { Instruction } from "./instructions.ts";
-import { readPairs } from "./pairs.ts";
+import { readPairs, parseExecForm, splitWords, type Escape } from "./words.ts";
 import type { BuildPlan, Findings } from "./plan.ts";
 import type { Scope } from "./scope.ts";
-import { parseExecForm, splitWords, type Escape } from "./words.ts";
 
 /** Limits the stored secrets that a Dockerfile gets. */
 export interface SecretChoice {

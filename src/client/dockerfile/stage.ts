@@ -9,10 +9,9 @@ import {
   type InstructionContext,
 } from "./image-settings.ts";
 import type { Instruction } from "./instructions.ts";
-import { readPairs } from "./pairs.ts";
+import { readPairs, parseExecForm, splitWords } from "./words.ts";
 import type { PlannedStep } from "./plan.ts";
 import { runSteps } from "./run.ts";
-import { parseExecForm, splitWords } from "./words.ts";
 
 /** Values that `ARG NAME` takes over. */
 export interface ArgumentValues {

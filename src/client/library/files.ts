@@ -1,13 +1,49 @@
 /** The calls on a sandbox's files. */
 import { buffer } from "node:stream/consumers";
-import { isAppError } from "../../domain/core.ts";
+import { isAppError, AppError, isErrorCode } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import { preferAbortReason, readResponse, repeatOnOverload } from "./connection.ts";
 import { openStream, readContent } from "./content.ts";
 import { download, upload } from "./copy.ts";
-import type { Files } from "./types.ts";
+import type { Files, Watch, WatchOptions } from "./types.ts";
 import { BY_DAEMON, withOptionChecks } from "./unknown-options.ts";
-import { watchFolder } from "./watch.ts";
+import { readJsonLines } from "../api/json-lines.ts";
+import type * as Api from "../api/schema.ts";
+
+/** Follows the changes in a folder of a sandbox. */
+async function watchFolder(
+  client: Client,
+  id: string,
+  path: string,
+  { recursive, signal }: WatchOptions = {},
+): Promise<Watch> {
+  const request = { params: { id }, query: { path, recursive }, silenceMs: 0, signal };
+  const response = await client
+    .stream("GET /v1/sandboxes/{id}/files/watch", request)
+    .catch(preferAbortReason(signal));
+  let isClosed = false;
+  async function* readChanges() {
+    const events = readJsonLines<Api.FileWatchEvent>(readResponse(client, response, signal));
+    try {
+      for await (const { change, error } of events) {
+        if (isClosed) return;
+        if (error)
+          throw new AppError(isErrorCode(error.code) ? error.code : "internal", error.detail);
+        if (change) yield change;
+      }
+    } catch (error) {
+      if (!isClosed) throw error;
+    }
+  }
+  const changes = readChanges();
+  return {
+    [Symbol.asyncIterator]: () => changes,
+    close() {
+      isClosed = true;
+      response.destroy();
+    },
+  };
+}
 
 export function toFiles(client: Client, id: string): Files {
   // A call may first have to wake or boot the guest.

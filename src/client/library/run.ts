@@ -2,7 +2,7 @@
 import { AppError, errorText, toContainerRequest } from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
 import { createMissingVolumes } from "../sandboxes/creation.ts";
-import { deleteSandbox } from "../sandboxes/deletion.ts";
+import { deleteSandbox } from "../sandboxes/lifecycle.ts";
 import { runProcess } from "../sandboxes/process-stream.ts";
 import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";

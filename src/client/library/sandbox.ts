@@ -1,5 +1,7 @@
 /** The calls on a sandbox. */
 import { text } from "node:stream/consumers";
+import { once } from "node:events";
+import { type AddressInfo, type Socket, createServer } from "node:net";
 import {
   AppError,
   LOG_HEADERS,
@@ -7,20 +9,19 @@ import {
   toLogNotice,
   isErrorCode,
   parseHttpRule,
+  invalidField,
 } from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
-import { deleteSandbox } from "../sandboxes/deletion.ts";
-import { changeSandbox } from "../sandboxes/lifecycle.ts";
+import { deleteSandbox, changeSandbox, awaitExitCode } from "../sandboxes/lifecycle.ts";
 import { readSandboxTimeout } from "./aliases.ts";
-import { preferAbortReason, readResponse } from "./connection.ts";
+import { preferAbortReason, readResponse, SILENT_IO } from "./connection.ts";
 import { attachToCommand, execCommand, spawnCommand } from "./exec.ts";
 import { toFiles } from "./files.ts";
-import { forwardPort } from "./ports.ts";
 import { toRules } from "./rules.ts";
 import { toSnapshot } from "./snapshot.ts";
-import type { ForwardedPort, Sandbox } from "./types.ts";
+import type { ForwardedPort, Sandbox, ForwardOptions } from "./types.ts";
 import { BY_DAEMON, NO_OPTIONS, withOptionChecks } from "./unknown-options.ts";
-import { awaitExitCode } from "../sandboxes/exit-code.ts";
+import { forwardSocket } from "../sandboxes/port-tunnel.ts";
 
 const ATTACH_OPTIONS = ["signal", "onText", "onStdout", "onStderr", "maxOutputBytes"];
 const EXEC_OPTIONS = [
@@ -34,6 +35,41 @@ const EXEC_OPTIONS = [
   "input",
   "terminal",
 ];
+
+const LOOPBACK = "127.0.0.1";
+
+/**
+ * Gives a port of a sandbox an address on this machine. A tunnel works with any node, and needs
+ * neither a token in the URL nor a name in DNS.
+ */
+async function forwardPort(
+  client: Client,
+  sandboxId: string,
+  port: number,
+  { localPort = 0 }: ForwardOptions = {},
+): Promise<ForwardedPort> {
+  if (!Number.isInteger(port) || port < 1 || port > 65_535)
+    throw invalidField("/port", "must be a number from 1 to 65535");
+  // A connection could report a missing sandbox only by a reset.
+  await client.call("GET /v1/sandboxes/{id}", { params: { id: sandboxId } });
+  const sockets = new Set<Socket>();
+  const server = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => {
+    sockets.add(socket.once("close", () => sockets.delete(socket)));
+    void forwardSocket(SILENT_IO, client, { sandboxId, port }, socket);
+  });
+  await once(server.listen({ port: localPort, host: LOOPBACK }), "listening");
+  server.on("error", (error) => process.emitWarning(error));
+  const local = (server.address() as AddressInfo).port;
+  return {
+    host: LOOPBACK,
+    port: local,
+    url: `http://${LOOPBACK}:${local}`,
+    close() {
+      server.close();
+      for (const socket of sockets) socket.destroy();
+    },
+  };
+}
 
 export function toSandbox(client: Client, id: string): Sandbox {
   const params = { id };

@@ -10,6 +10,8 @@ import {
   type SecretUse,
   listSecretReferences,
   toSecretVariable,
+  type PullRules,
+  withoutFields,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { StartRequest } from "./creation.ts";
@@ -155,3 +157,9 @@ export async function applyPolicy<Request extends StartRequest>(
   if (secrets.length === 0 && rules === undefined) return limited;
   return { ...limited, egress: { ...egress, secrets, rules } };
 }
+
+/** An image's name could carry data to any host, so a server's policy also binds its pulls. */
+export const toPullRules = (policy: SandboxPolicy): PullRules => ({
+  allow_out: policy.allowOut?.slice(),
+  http: policy.rules?.map((rule) => withoutFields(rule, "name", "headers", "hidden_values")),
+});

@@ -1,7 +1,6 @@
 /** Translates docker's options for the steps of a build. The daemon checks their values. */
 import type { BuildTemplateRequest } from "../../domain/index.ts";
-import { parseExtraHost } from "./extra-host.ts";
-import type { Ulimit } from "./ulimit.ts";
+import { parseExtraHost, type Ulimit } from "./docker-values.ts";
 
 export interface StepFlags {
   /** Only `none` has an effect: with `host`, steps must not get around the node's rules. */

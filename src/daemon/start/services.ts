@@ -12,7 +12,7 @@ import { createCollection } from "../control/artifacts/collection.ts";
 import { createClusterService } from "../control/cluster/cluster-service.ts";
 import { clusterView } from "../control/cluster/cluster-view.ts";
 import { Leaving } from "../control/cluster/leaving/leaving.ts";
-import { createNodeService } from "../control/cluster/node-service.ts";
+import { createNodeService } from "../control/records/nodes.ts";
 import type { HistoryRecorder } from "../control/history/recorder.ts";
 import { createCancelJob } from "../control/jobs/job-cancel.ts";
 import { createJobService } from "../control/jobs/job-service.ts";

@@ -1,7 +1,7 @@
 /** A project's policy: the network rules and the ceilings of rates that bind each of its guests. */
 import { z } from "zod";
 import { networkConfigSchema } from "../base/network-schema.ts";
-import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../base/rate-schemas.ts";
+import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../base/schema-fields.ts";
 import { pickFields } from "../base/fields.ts";
 
 const ceiling = (rate: z.ZodNumber, name: string) =>

@@ -4,8 +4,7 @@
  */
 import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
-import { platformSchema } from "../base/platform-schema.ts";
-import { shortTextSchema } from "../base/schema-fields.ts";
+import { platformSchema, shortTextSchema } from "../base/schema-fields.ts";
 import { egressRulesSchema, secretUsesSchema } from "../guest/egress/egress.ts";
 import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
 import { healthCheckSchema } from "../guest/commands/health-check.ts";

@@ -1,8 +1,7 @@
 /** The configuration of an image, for clients that translate Dockerfiles. */
 import { z } from "zod";
 import { networkConfigSchema } from "../base/network-schema.ts";
-import { platformSchema } from "../base/platform-schema.ts";
-import { shortTextSchema } from "../base/schema-fields.ts";
+import { platformSchema, shortTextSchema } from "../base/schema-fields.ts";
 import { healthCheckSchema } from "../guest/commands/health-check.ts";
 import { MAX_HTTP_RULES, httpRuleSchema } from "../guest/egress/http-rule.ts";
 

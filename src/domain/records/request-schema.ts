@@ -1,6 +1,11 @@
 /** Schemas of the requests that create templates. Records store these requests. */
 import { z } from "zod";
-import { platformSchema } from "../base/platform-schema.ts";
+import {
+  platformSchema,
+  textSchema,
+  shortTextSchema,
+  stringMapSchema,
+} from "../base/schema-fields.ts";
 import {
   containerOverridesSchema,
   guestStartSchema,
@@ -13,7 +18,6 @@ import { mainCommandSchema } from "../guest/commands/main-command.ts";
 import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { savedVolumesSchema } from "../guest/volumes/mount.ts";
 import { nameSchema } from "./tag.ts";
-import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
 import { networkConfigSchema } from "../base/network-schema.ts";
 
 export const DEFAULT_COPIES = 2;

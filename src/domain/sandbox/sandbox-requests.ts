@@ -3,7 +3,7 @@ import { z } from "zod";
 import { managingClientSchema } from "../access/managing-client.ts";
 import { mountRequestsSchema } from "../guest/volumes/mount.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
-import { platformSchema } from "../base/platform-schema.ts";
+import { platformSchema, stringMapSchema } from "../base/schema-fields.ts";
 import { startEgressSchema } from "../guest/egress/egress.ts";
 import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
 import { healthLogSchema } from "../guest/commands/health-check.ts";
@@ -23,7 +23,6 @@ import { environmentSchema } from "../guest/commands/process-requests.ts";
 import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { volumeMountsSchema, volumeNameSchema } from "../guest/volumes/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
-import { stringMapSchema } from "../base/schema-fields.ts";
 import { networkChangeSchema } from "../base/network-schema.ts";
 
 export const pauseSandboxSchema = z.strictObject({ mode: pauseModeSchema.optional() });

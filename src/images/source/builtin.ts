@@ -6,7 +6,6 @@ import { AppError, type Platform } from "../../domain/index.ts";
 import { computeDigest } from "../../formats/oci/digest.ts";
 import type { TarEntryKind } from "../../formats/tar/tar-entry.ts";
 import { ARCHIVE_END, paddingFor, tarHeaders } from "../../formats/tar/tar-writer.ts";
-import { listApplets } from "./busybox-applets.ts";
 import { type ImageContent, readImage } from "./image.ts";
 
 const FOLDERS = ["bin", "etc", "home", "usr", "usr/bin", "var", "www"];
@@ -31,6 +30,41 @@ function toEntry(
   const unset = { uid: 0, gid: 0, mtimeSeconds: 0, deviceMajor: 0, deviceMinor: 0 };
   const headers = tarHeaders({ ...unset, kind, name, mode, linkName, sizeBytes: content.length });
   return [...headers, content, paddingFor(content.length)];
+}
+
+const APPLET_NAME = /^(?:\[\[?|[a-z][\w.-]*)$/;
+/** The guest's init script needs these, so every usable busybox has them. */
+const KNOWN_APPLETS = ["cat", "mkdir", "mount", "sh"];
+
+/**
+ * Lists the programs in a busybox, as `busybox --list` does. The file is not run, because it may be
+ * for another architecture. Busybox keeps the names in one sorted table of C strings, for a binary
+ * search.
+ * @returns an empty list if the program has no such table
+ */
+function listApplets(program: Buffer): string[] {
+  const tables = program.toString("latin1").matchAll(/(?:[\w.[-]{1,40}\0){20,}/g);
+  for (const [table] of tables) {
+    // No zero separates the first name from the data before the table.
+    const names = table.replace(/^[^]*(?=\[\0\[\[\0)/, "").split("\0");
+    const found = splitSorted(names).find((run) =>
+      KNOWN_APPLETS.every((name) => run.includes(name)),
+    );
+    if (found !== undefined) return found;
+  }
+  return [];
+}
+
+/** Splits texts into runs of ascending names. */
+function splitSorted(texts: readonly string[]): string[][] {
+  let run: string[] = [];
+  const runs = [run];
+  for (const text of texts) {
+    const isName = APPLET_NAME.test(text);
+    if (!isName || text <= (run.at(-1) ?? "")) runs.push((run = []));
+    if (isName) run.push(text);
+  }
+  return runs;
 }
 
 function makeLayer(busybox: Buffer): Buffer {

@@ -35,8 +35,7 @@ import { bindHostPorts } from "./starts/host-ports.ts";
 import { SandboxStarts } from "./operations/sandbox-starts.ts";
 import { tryLoad } from "./starts/trial-load.ts";
 import { Supervisor, type VmDriverDeps } from "./supervision/supervisor.ts";
-import { TrafficReader } from "./supervision/traffic.ts";
-import { measureMemory, measureUsage } from "./supervision/usage.ts";
+import { TrafficReader, measureMemory, measureUsage } from "./supervision/usage.ts";
 import { RETRY } from "../../system/work/work-queue.ts";
 import { keepFrozen, resumeForVolumes, setFrozen, thawIfFrozen } from "./operations/frozen.ts";
 

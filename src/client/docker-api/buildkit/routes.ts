@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { Duplex } from "node:stream";
 import { fetchFirstArchitecture } from "../../api/node-architectures.ts";
-import { HOST_GATEWAY } from "../../sandboxes/extra-host.ts";
+import { HOST_GATEWAY } from "../../sandboxes/docker-values.ts";
 import { unsupported } from "../options/container-config.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, toDockerError } from "../protocol/errors.ts";

@@ -13,13 +13,12 @@ import {
 import type { Client } from "../../api/client.ts";
 import { takeLease } from "../../api/lease.ts";
 import { listAll } from "../../api/pages.ts";
-import { deleteContainer } from "../../sandboxes/container-deletion.ts";
+import { deleteContainer, changeSandbox, type SandboxAction } from "../../sandboxes/lifecycle.ts";
 import { type ClientData, formatClientData, parseClientData } from "./client-data.ts";
 import { DockerError, ignoreErrors } from "../protocol/errors.ts";
 import { findByShortId, fromDockerId, toDockerId, toImageId } from "../protocol/ids.ts";
 import { readListedConfigs } from "./listed-configs.ts";
 import type { Signatures } from "./signatures.ts";
-import { changeSandbox, type SandboxAction } from "../../sandboxes/lifecycle.ts";
 import { type SandboxPolicy, assertWithinPolicy } from "../../sandboxes/policy.ts";
 import type { BodyOf } from "../../api/route-types.ts";
 import type { Mount } from "../../sandboxes/mounts.ts";

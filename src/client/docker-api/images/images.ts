@@ -20,7 +20,7 @@ import { requireReady } from "../../api/job-follow.ts";
 import { watchJob } from "../../api/job-watch.ts";
 import { awaitRegistry, findWait, type Wait } from "../../api/registry-wait.ts";
 import { parsePlatform } from "../../sandboxes/platform.ts";
-import { toPullRules } from "../../sandboxes/pull-rules.ts";
+import { toPullRules } from "../../sandboxes/policy.ts";
 import type { Engine } from "../engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "../protocol/errors.ts";
 import type { Exchange, Query } from "../protocol/exchange.ts";

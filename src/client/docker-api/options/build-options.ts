@@ -5,7 +5,7 @@ import {
   type StepOptions,
   toStepOptions,
 } from "../../sandboxes/step-options.ts";
-import { parseUlimit } from "../../sandboxes/ulimit.ts";
+import { parseUlimit } from "../../sandboxes/docker-values.ts";
 import { DockerError } from "../protocol/errors.ts";
 import type { Exchange, Query } from "../protocol/exchange.ts";
 import { parseFields } from "../protocol/field-names.ts";

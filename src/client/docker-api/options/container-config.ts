@@ -2,8 +2,7 @@
 import { posix } from "node:path";
 import { z } from "zod";
 import { dockerHealthCheckSchema } from "../../../domain/index.ts";
-import { deviceSchema, findRefusedDevice } from "./devices.ts";
-import { parseLink } from "../../sandboxes/link.ts";
+import { parseLink } from "../../sandboxes/docker-values.ts";
 import { DockerError } from "../protocol/errors.ts";
 import { fromDockerId } from "../protocol/ids.ts";
 import { checkLogOptions } from "./log-options.ts";
@@ -49,6 +48,26 @@ const portBindingsSchema = z.record(
   text,
   z.array(z.object({ HostIp: text.default(""), HostPort: text.default("") })),
 );
+
+/** Every guest has these devices, which stand for no hardware. */
+const GUEST_DEVICES = ["/dev/net/tun", "/dev/fuse"];
+
+const deviceSchema = z.object({
+  PathOnHost: z.string(),
+  PathInContainer: z.string().default(""),
+  CgroupPermissions: z.string().default("rwm"),
+});
+
+/** Describes the first device that a container cannot have: it gets none of the host. */
+function findRefusedDevice(
+  devices: readonly z.infer<typeof deviceSchema>[] = [],
+): string | undefined {
+  for (const { PathOnHost: path, PathInContainer: target } of devices) {
+    if (!GUEST_DEVICES.includes(path)) return `the host's device ${path} (option Devices)`;
+    if (target !== "" && target !== path) return `the device ${path} at another path`;
+  }
+  return undefined;
+}
 
 const hostSchema = z
   .looseObject({

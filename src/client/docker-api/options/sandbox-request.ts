@@ -14,7 +14,7 @@ import {
   toDockerHealthCheck,
 } from "../../../domain/index.ts";
 import { type HostFolder, toGuestFolder } from "../../folders/host-folder.ts";
-import { parseExtraHost } from "../../sandboxes/extra-host.ts";
+import { parseExtraHost } from "../../sandboxes/docker-values.ts";
 import { type ContainerConfig, findMacAddress, unsupported } from "./container-config.ts";
 import { type ContainerMount, toAnonymousMount } from "./container-mounts.ts";
 import { DockerError } from "../protocol/errors.ts";

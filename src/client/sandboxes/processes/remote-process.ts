@@ -3,7 +3,13 @@
  * output continue at the byte at which they have stopped (docs/internals/attachments.md).
  */
 import { randomBytes } from "node:crypto";
-import { ATTACHMENT, AppError, isAppError, withTimeLimit } from "../../../domain/core.ts";
+import {
+  ATTACHMENT,
+  AppError,
+  isAppError,
+  withTimeLimit,
+  waitsForMemory,
+} from "../../../domain/core.ts";
 import type {
   AttachmentRequest,
   StartProcessRequest,
@@ -19,7 +25,6 @@ import {
 import { type Connected, Connector, readEvent } from "./connector.ts";
 import { KeptInput } from "./kept-input.ts";
 import { killProcess } from "./kill.ts";
-import { awaitTimeoutInPause } from "./paused-timeout.ts";
 
 /** Exit codes of shells for a command killed by a signal begin here. */
 export const SIGNALLED = 128;
@@ -69,6 +74,30 @@ export const attachProcess = (
   pid: number,
   options: ProcessOptions = {},
 ) => RemoteProcess.open(deps, sandboxId, { to: "pid", pid, key: createKey() }, options);
+
+const PAUSE_CHECK_MS = 1_000;
+
+/**
+ * A guest enforces a command's timeout only while it runs, and its client must not wait for that.
+ * Resolves when the timeout is over and the sandbox is paused.
+ * @throws the signal's reason
+ */
+async function awaitTimeoutInPause(
+  { client, clock }: ProcessDeps,
+  id: string,
+  timeoutS: number,
+  signal: AbortSignal,
+): Promise<void> {
+  await clock.sleep(timeoutS * 1_000, { signal });
+  for (;;) {
+    await clock.sleep(PAUSE_CHECK_MS, { signal });
+    // The process's own connection reports a lost daemon or sandbox.
+    const sandbox = await client
+      .call("GET /v1/sandboxes/{id}", { params: { id }, signal })
+      .catch(() => undefined);
+    if (sandbox?.status === "PAUSED" || waitsForMemory(sandbox ?? {})) return;
+  }
+}
 
 export class RemoteProcess {
   pid = 0;

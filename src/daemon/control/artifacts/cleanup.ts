@@ -21,14 +21,17 @@ import {
   type ExceptReference,
   type GcStep,
   type KeyedLock,
+  attemptAt,
+  wantedGeneration,
+  type Catalog,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "../disk/pins.ts";
-import { listSharedBootUses } from "./awaited-boots.ts";
 import type { GraceTimes } from "./grace-times.ts";
 import type { ArtifactHolds } from "./holds.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
+import type { Records } from "../records/records.ts";
 
 export interface CleanupDeps extends NodeDeps<
   "clock" | "log" | "catalog" | "records" | "facts" | "store"
@@ -102,6 +105,36 @@ export interface Cleanup {
    * @throws AppError artifact_not_found, or wrong_status when no removal is due or no copy is left
    */
   undelete(artifactId: string): Promise<ArtifactRecord>;
+}
+
+interface SharedBootUseDeps {
+  readonly catalog: Pick<Catalog, "get">;
+  readonly records: Pick<Records, "get">;
+  readonly nodes: Pick<Nodes, "get">;
+}
+
+/** Phases of a replica that needs no full memory from another node, or no longer. */
+const SERVED_PHASES: readonly string[] = ["SNAPSHOTTING", "READY", "FAILED"];
+
+/**
+ * Finds the use of an artifact that carries a template's full memory to other nodes. The artifact
+ * is in use while a node that is up has still to make that replica.
+ */
+function listSharedBootUses(
+  { catalog, records, nodes }: SharedBootUseDeps,
+  { base_of }: Pick<ArtifactRecord, "base_of"> = {},
+): ArtifactReference[] {
+  if (base_of === undefined) return [];
+  const { template_id: id, generation } = base_of;
+  const template = records.get("template", id);
+  if (template === undefined || ["DELETING", "FAILED"].includes(template.status)) return [];
+  const waiting = template.desired_nodes.find((nodeId) => {
+    const { phase = "" } = attemptAt(catalog.get(nodeId, "replica", id)?.value, generation) ?? {};
+    const isWanted = wantedGeneration(template, nodeId) === generation;
+    return isWanted && !SERVED_PHASES.includes(phase) && nodes.get(nodeId)?.healthy === true;
+  });
+  if (waiting === undefined) return [];
+  return [{ kind: "template", id, status: template.status, why: `${waiting} awaits its memory` }];
 }
 
 export function createCleanup(deps: CleanupDeps): Cleanup {

@@ -19,11 +19,14 @@ import {
   type LogicalValues,
   type Restored,
   type TemplateRecord,
+  awaitsRestore,
+  type ArtifactRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { isUndecided, listRecordedUses } from "../records/template-uses.ts";
+import type { Provenances } from "../artifacts/provenance.ts";
 
 export interface RecordDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   readonly nodes: Pick<Nodes, "all">;
@@ -137,4 +140,31 @@ export async function restoreRecords(
   const snapshots = added.filter(({ kind }) => kind === "snapshot").length;
   const templates = added.length - snapshots;
   return { templates, snapshots, tags: tags.length, tokens: tokens.added, warnings };
+}
+
+interface DroppedDeps extends NodeDeps<"records"> {
+  readonly provenances: Pick<Provenances, "assertValid">;
+}
+
+/**
+ * Restores a template whose image was dropped, without pulling an image for which there was no
+ * room.
+ * @throws AppError provenance_invalid, no_quorum
+ */
+export async function restoreAsDropped(
+  { records, provenances }: DroppedDeps,
+  { template_id, job_id }: TemplateRecord,
+  saved: ArtifactRecord,
+): Promise<void> {
+  await provenances.assertValid(saved);
+  await records.update("artifact", saved.artifact_id, (current) =>
+    current === undefined || current.status === "FAILED"
+      ? { ...restoredArtifact(saved), status: "READY", last_error: "" }
+      : undefined,
+  );
+  await records.update("template", template_id, (current) =>
+    current !== undefined && current.job_id === job_id && awaitsRestore(current)
+      ? { ...current, status: "READY", last_error: "" }
+      : undefined,
+  );
 }

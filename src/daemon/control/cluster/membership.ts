@@ -2,7 +2,9 @@
  * Loads this node's membership from the disk and applies it to the catalog at the start. A node
  * that has joined or left a cluster begins without the data that it replicated before.
  */
-import { join } from "node:path";
+import { join, resolve } from "node:path";
+import { createHash } from "node:crypto";
+import { readFile } from "node:fs/promises";
 import {
   AppError,
   CLUSTER,
@@ -25,11 +27,15 @@ import {
   type Signer,
   type Transport,
 } from "../../../gossip/index.ts";
-import { openCatalog, type OpenedCatalog, type ReadAhead } from "../../../storage/index.ts";
+import {
+  openCatalog,
+  type OpenedCatalog,
+  type ReadAhead,
+  findLockingProcess,
+} from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { createClusterFileStore, type ClusterFile, type ClusterFileStore } from "./cluster-file.ts";
 import type { Config } from "../../host/config.ts";
-import { readHome } from "./home.ts";
 import { forgetLeftBehind, leaveBehind } from "./left-behind.ts";
 
 const IDENTITY = "identity.key";
@@ -249,6 +255,31 @@ export async function loadMembership<C extends Catalog>(
     await catalog.close();
     throw error;
   }
+}
+
+type Home = Pick<IdentityInput, "hostMark" | "machine" | "folder" | "findDaemon">;
+
+const sha256 = (text: string): string => createHash("sha256").update(text).digest("hex");
+
+/**
+ * Identifies the host and folder where this node runs, to distinguish a moved or copied data folder
+ * from the original.
+ */
+async function readHome(dataDir: string): Promise<Home> {
+  const id = (await readFile("/etc/machine-id", "utf8").catch(() => "")).trim();
+  const folder = resolve(dataDir);
+  return {
+    hostMark: sha256(`${id}\0${folder}`),
+    machine: id === "" ? "" : sha256(id),
+    folder,
+    async findDaemon(other) {
+      const locker = await findLockingProcess(join(other, "catalog"));
+      // The same folder may be visible at both paths.
+      return locker === undefined || locker.pid === process.pid
+        ? undefined
+        : `process ${locker.pid}`;
+    },
+  };
 }
 
 /** Loads the membership from the data folder. @throws as `loadMembership` */

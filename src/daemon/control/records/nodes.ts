@@ -16,6 +16,7 @@ import {
   readRetention,
   refusesGuestsOf,
   runsArchitecture,
+  type NodeService,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 
@@ -145,3 +146,16 @@ export function firstNodes(
   if (template.on_demand !== true) return candidates.map(({ node_id }) => node_id);
   return firstHolders(template, artifact, candidates);
 }
+
+/** Finds the facts of members. */
+export const createNodeService = (nodes: Pick<Nodes, "self" | "all" | "get">): NodeService => ({
+  list: () => nodes.all(),
+  get(idOrAddress) {
+    const node = nodes.get(idOrAddress === "self" ? nodes.self : idOrAddress);
+    if (node !== undefined) return node;
+    const [found, other] = nodes.all().filter(({ node_ip }) => node_ip === idOrAddress);
+    if (found !== undefined && other === undefined) return found;
+    const why = found === undefined ? "not found" : "is the address of several nodes: give an id";
+    throw new AppError("node_not_found", `node ${JSON.stringify(idOrAddress)} ${why}`);
+  },
+});

@@ -6,18 +6,20 @@ import {
   type Catalog,
   type JobService,
   type SnapshotService,
+  timestampNow,
+  withoutFields,
 } from "../../../domain/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { RefFactDeps } from "../refs/ref-facts.ts";
 import { submitCommit, type CommitDeps } from "./commit-request.ts";
 import { deliverSnapshot } from "./delivery-request.ts";
 import { ensureCopies, setCopies } from "./snapshot-copies.ts";
-import { renewSnapshot } from "./snapshot-expiry.ts";
 import { idOfSnapshot } from "./snapshot-names.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
 import { idOfSandbox } from "../sandboxes/cluster/locate.ts";
 import { createSnapshots, type SnapshotRequestDeps } from "./snapshots.ts";
 import type { Deletions } from "../templates/deletions.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 export interface SnapshotServiceDeps
   extends
@@ -32,6 +34,25 @@ export interface SnapshotServiceDeps
   readonly filterId: (idOrName: string) => string;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
+}
+
+/**
+ * Lets a client keep a snapshot that would expire, without starting a sandbox from it. Retention
+ * counts from a record's last change.
+ * @throws AppError snapshot_not_found, snapshot_deleting, no_quorum
+ */
+export async function renewSnapshot(
+  { records, clock }: NodeDeps<"records" | "clock">,
+  id: string,
+): Promise<void> {
+  await records.update("template", id, (snapshot) => {
+    if (snapshot?.kind !== "snapshot")
+      throw new AppError("snapshot_not_found", `snapshot ${JSON.stringify(id)} not found`);
+    if (snapshot.status === "DELETING")
+      throw new AppError("snapshot_deleting", `${id} is being deleted`);
+    if (snapshot.expire_after_s === undefined) return undefined;
+    return { ...withoutFields(snapshot, "retention_notice"), updated_at: timestampNow(clock) };
+  });
 }
 
 export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotService {

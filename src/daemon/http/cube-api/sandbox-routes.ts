@@ -1,5 +1,12 @@
 /** CubeAPI's routes for sandboxes that differ from E2B's: every timeout is an idle timeout. */
-import { nextTimeoutAt, type SandboxInfo, type Services } from "../../../domain/index.ts";
+import { z } from "zod";
+import {
+  nextTimeoutAt,
+  type SandboxInfo,
+  type Services,
+  AppError,
+  sandboxTimeoutS,
+} from "../../../domain/index.ts";
 import { readE2bBody } from "../e2b/body.ts";
 import { sandboxDomain } from "../e2b/host.ts";
 import { apiVersion, pageHeaders, type E2bDeps, type E2bRoute } from "../e2b/route.ts";
@@ -10,14 +17,7 @@ import { findTemplate } from "../e2b/templates.ts";
 import { infoView, sandboxView } from "../e2b/views.ts";
 import { CUBE_API_BASE, type AppContext } from "../kit/ports.ts";
 import { json } from "../kit/response.ts";
-import { createSchema, findScopeNodes, toRunRequest } from "./create-request.ts";
-import {
-  alreadyRunningError,
-  readRefresh,
-  readResume,
-  readTimeout,
-  type WantedTimeout,
-} from "./timeout-requests.ts";
+import { createSchema, findScopeNodes, toRunRequest, idleTimeoutSchema } from "./create-request.ts";
 
 const CHANGE = { method: "post", role: "use", target: "sandbox", ownership: "sandbox" } as const;
 
@@ -74,6 +74,26 @@ const info: E2bRoute = {
   handle: (deps, c) =>
     json({ ...cubeInfoView(deps.services, sandboxFor(deps, c)), domain: sandboxDomain(c) }),
 };
+
+/** Idle seconds; null for no timeout; undefined keeps the sandbox's timeout. */
+type WantedTimeout = number | null | undefined;
+
+async function readTimeout(c: AppContext): Promise<number | null> {
+  return (await readE2bBody(c, z.object({ timeout: idleTimeoutSchema }))).timeout;
+}
+
+/** A duration of 0 only restarts the idle time, as does none. */
+async function readRefresh(c: AppContext): Promise<WantedTimeout> {
+  const { duration } = await readE2bBody(c, z.object({ duration: sandboxTimeoutS.optional() }));
+  return duration === 0 ? undefined : duration;
+}
+
+async function readResume(c: AppContext): Promise<WantedTimeout> {
+  return (await readE2bBody(c, z.object({ timeout: idleTimeoutSchema.optional() }))).timeout;
+}
+
+const alreadyRunningError = (sandboxId: string): AppError =>
+  new AppError("wrong_status", `sandbox ${sandboxId} is already running`);
 
 /** Restarts the idle time in any case. */
 async function applyTimeout(deps: E2bDeps, c: AppContext, timeout_s: WantedTimeout): Promise<void> {

@@ -3,7 +3,7 @@ import { z, type ZodType, type output } from "zod";
 import { AppError, invalidField } from "../../../domain/index.ts";
 import { invalidFields } from "../kit/response.ts";
 import { parseBody, readBodyText } from "../kit/body.ts";
-import { chooseRequestId } from "../middleware/request-id.ts";
+import { chooseRequestId } from "../middleware/common-headers.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { isFields, type Convert } from "./fields.ts";
 

@@ -2,7 +2,7 @@
 import type { Hono } from "hono";
 import { getPath } from "hono/utils/url";
 import { AppError, type Log } from "../../../domain/index.ts";
-import { hostName } from "../kit/host-name.ts";
+import { hostName } from "../kit/shared-address.ts";
 import { createSandboxDomains } from "../middleware/host.ts";
 import {
   CUBE_API_BASE,

@@ -1,6 +1,6 @@
 /** The host name by which a client of E2B reaches the daemon, and the domain of its sandboxes. */
 import { isIP } from "node:net";
-import { hostName } from "../kit/host-name.ts";
+import { hostName } from "../kit/shared-address.ts";
 import { CLIENT_HOST_HEADER, listenerKind, type AppContext } from "../kit/ports.ts";
 
 const API = "api.";

@@ -9,6 +9,8 @@ import {
   type Log,
   type Services,
   type Random,
+  AppError,
+  type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/lifecycle/guests.ts";
 import type { GuessLimit } from "../kit/callers.ts";
@@ -19,7 +21,6 @@ import { CallAudit, type CallAuditDeps } from "./call-audit.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
 import { callKind, MessageStream, readFirst, readMessage, readTimeout } from "./connect.ts";
 import type { EnvdCall } from "./envd-call.ts";
-import { orGone } from "./gone.ts";
 import { RpcError, toRpcError, toHttpStatus } from "./errors.ts";
 import { serveFiles } from "./files.ts";
 import { folderCalls, folderStreams } from "./filesystem.ts";
@@ -91,6 +92,36 @@ function logFailure(log: Log, { sandbox, url, audit }: EnvdCall, error: unknown)
   const fields = { sandbox_id: sandbox.sandbox_id, call: url.pathname, err: error };
   const isOurs = toRpcError(error).code === "internal";
   log[isOurs ? "warn" : "debug"]("a request to envd's protocol failed", fields);
+}
+
+/** A VM that has just exited, or is being stopped, may still seem to run for this long. */
+const MAX_CHECKS = 30;
+const CHECK_INTERVAL_MS = 100;
+
+interface GoneDeps {
+  readonly services: Pick<Services, "sandboxes">;
+  readonly clock: Clock;
+}
+
+/**
+ * Distinguishes a stopped sandbox from a lost connection, as E2B's clients need it. Returns the
+ * error, or `sandbox_not_found` if the connection was lost because the sandbox is not running any
+ * more.
+ */
+async function orGone(
+  { services, clock }: GoneDeps,
+  { sandbox_id: id }: SandboxInfo,
+  error: unknown,
+): Promise<unknown> {
+  if (!isAppError(error, "sandbox_unavailable")) return error;
+  for (let attempt = 1; attempt <= MAX_CHECKS; attempt++) {
+    const found = services.sandboxes.listLocal(id).find(({ sandbox_id }) => sandbox_id === id);
+    // Clients search for these words.
+    const what = `the sandbox ${id} was not found: the sandbox was killed or reached its end of life, or is paused`;
+    if (found?.status !== "RUNNING") return new AppError("sandbox_not_found", what);
+    await clock.sleep(CHECK_INTERVAL_MS);
+  }
+  return error;
 }
 
 async function serveStream(

@@ -5,10 +5,11 @@ import {
   type FolderChange,
   type FolderWatch,
   type GuestFile,
+  createLinkResolver,
+  type GuestAccess,
 } from "../../../domain/index.ts";
 import { parse } from "./connect.ts";
 import { toEntry } from "./entries.ts";
-import { resolveLinks } from "./links.ts";
 import { RpcError } from "./errors.ts";
 import type { GuestCall, StreamCall } from "./guest-call.ts";
 import {
@@ -29,6 +30,20 @@ async function assertFolder({ access }: GuestCall, path: string): Promise<GuestF
   const found = await access.stat(path);
   if (found.type === "folder") return found;
   throw new RpcError("invalid_argument", `path is not a directory: ${path}`);
+}
+
+/** Gives each link the path at which it ends. A broken link ends at the path that is missing. */
+async function resolveLinks(
+  access: Pick<GuestAccess, "stat">,
+  files: readonly GuestFile[],
+): Promise<GuestFile[]> {
+  // Links of one folder mostly lead through the same folders, or to each other.
+  const resolve = createLinkResolver((path) => access.stat(path), files);
+  const all: GuestFile[] = [];
+  for (const file of files) {
+    all.push(file.target === undefined ? file : { ...file, target: await resolve(file.path) });
+  }
+  return all;
 }
 
 async function readEntry({ access }: GuestCall, path: string, user: CallUser): Promise<object> {

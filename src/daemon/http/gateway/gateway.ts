@@ -18,7 +18,7 @@ import type { AwaitResponse } from "../../control/lifecycle/sandbox-traces.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import { MAX_HEADER_BYTES } from "../kit/header-limits.ts";
 import type { Revocations } from "../kit/revocations.ts";
-import { hostName } from "../kit/host-name.ts";
+import { hostName } from "../kit/shared-address.ts";
 import { startRequest } from "../forward/client.ts";
 import { endToEndHeaders, joinUpgraded, pipeResponse, proxyRequest } from "../forward/proxy.ts";
 import { CALLER_HEADER, type ListenerKind, type Peer } from "../kit/ports.ts";

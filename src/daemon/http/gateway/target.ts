@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import { ENVD_PORT } from "../../../domain/index.ts";
-import { hostName } from "../kit/host-name.ts";
+import { hostName } from "../kit/shared-address.ts";
 
 export interface Target {
   readonly sandboxId: string;

@@ -1,8 +1,17 @@
-/** Tells requests that may have come through a load balancer from those for this very node. */
-import { hostName } from "./host-name.ts";
+/** Reads the host name that a client has used, and whether it leads only to this node. */
 import { listenerKind, type AppContext } from "./ports.ts";
 
 const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|::1)$/;
+
+/**
+ * Extracts the lower-case host name from a Host header, without port, brackets and trailing dot.
+ */
+export function hostName(header: string): string {
+  const text = header.trim().toLowerCase();
+  const bracketed = /^\[([^\]]*)\](?::\d*)?$/.exec(text);
+  if (bracketed !== null) return bracketed[1] ?? "";
+  return text.replace(/:\d*$/, "").replace(/\.$/, "");
+}
 
 /**
  * Returns the host and port that the client has used, unless these are the listener's own. The

@@ -4,6 +4,7 @@
  */
 import { API_HEADERS, hasApiHeaders } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
+import type { Random } from "../../../domain/index.ts";
 
 const DEFAULTS = Object.entries(API_HEADERS).filter(([name]) => name !== "content-type");
 
@@ -22,3 +23,9 @@ export function addCommonHeaders(c: AppContext): void {
   for (const [name, value] of DEFAULTS) if (!headers.has(name)) headers.set(name, value);
   headers.set("x-request-id", c.get("requestId"));
 }
+
+const VALID_REQUEST_ID = /^[A-Za-z0-9][A-Za-z0-9._:-]{0,127}$/;
+
+/** Gives every request an id: the caller's, if it is valid, or a new one. */
+export const chooseRequestId = (given: string | undefined, random: Random): string =>
+  given !== undefined && VALID_REQUEST_ID.test(given) ? given : random.uuid();

@@ -5,7 +5,7 @@
  */
 import { isIP } from "node:net";
 import { AppError } from "../../../domain/index.ts";
-import { hostName } from "../kit/host-name.ts";
+import { hostName } from "../kit/shared-address.ts";
 import type { ListenerKind } from "../kit/ports.ts";
 
 const WILDCARD = "*.";

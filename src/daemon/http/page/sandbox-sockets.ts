@@ -8,14 +8,20 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { WebSocketServer, type WebSocket } from "ws";
-import { errorText, type Clock, type Log, type Random } from "../../../domain/index.ts";
+import {
+  errorText,
+  type Clock,
+  type Log,
+  type Random,
+  LOG_HEADERS,
+} from "../../../domain/index.ts";
 import { startRequest } from "../forward/client.ts";
 import { joinUpgraded } from "../forward/proxy.ts";
 import type { SandboxRelay } from "../kit/ports.ts";
 import type { Revocations } from "../kit/revocations.ts";
-import { serveLog } from "./log-socket.ts";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
 import { TerminalSocket, type TerminalPlan } from "./terminal-socket.ts";
+import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
 
 export type SocketPlan = Visitor & {
   readonly sandboxId: string;
@@ -83,6 +89,37 @@ async function forwardUpgrade(
       "upgrade",
       (response, server, first) => void joinUpgraded(response, from, { server, first }),
     );
+}
+
+/** A large log would keep the browser busy with lines that it does not keep. */
+const MAX_LINES = 10_000;
+
+interface LogSocketDeps {
+  readonly api: SandboxApi;
+  readonly plan: Visitor & { readonly sandboxId: string };
+  readonly socket: WebSocket;
+}
+
+/**
+ * Sends a sandbox's log over a WebSocket while it grows. Resolves when the log has ended, or its
+ * reader has disconnected.
+ */
+async function serveLog({ api, plan, socket }: LogSocketDeps): Promise<void> {
+  const left = new AbortController();
+  socket.once("close", () => left.abort());
+  const { caller, from, sandboxId } = plan;
+  const call = { caller, from, path: `/log?follow=true&tail=${MAX_LINES}`, signal: left.signal };
+  const response = await api.send(sandboxId, call);
+  if (response.ok && response.body !== null) {
+    if (Number(response.headers.get(LOG_HEADERS.start)) > 0) sendMessage(socket, { isCut: true });
+    const reader = response.body.getReader();
+    left.signal.addEventListener("abort", () => void reader.cancel().catch(() => undefined));
+    for (let part = await reader.read(); !part.done; part = await reader.read()) {
+      await sendBytes(socket, part.value as Uint8Array);
+    }
+    sendMessage(socket, { ended: true });
+  } else sendMessage(socket, { error: await readApiError(response) });
+  socket.close();
 }
 
 export function createSandboxSockets(deps: {

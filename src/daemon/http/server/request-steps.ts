@@ -13,14 +13,13 @@ import { noteSubject } from "../middleware/audit-subject.ts";
 import { createAudit } from "../middleware/audit.ts";
 import { authenticateAnyToken, type Identify } from "../middleware/auth.ts";
 import { limitBody } from "../middleware/body-limit.ts";
-import { addCommonHeaders } from "../middleware/common-headers.ts";
+import { addCommonHeaders, chooseRequestId } from "../middleware/common-headers.ts";
 import type { HostCheck } from "../middleware/host.ts";
 import { findIdempotencyKey, replayDeletion, serveOnce } from "../middleware/idempotency.ts";
 import type { HttpMetrics } from "../middleware/metrics.ts";
 import { assertSameOrigin } from "../middleware/origin.ts";
 import { checkOwnership } from "../middleware/ownership.ts";
 import { preferWait } from "../middleware/prefer-wait.ts";
-import { chooseRequestId } from "../middleware/request-id.ts";
 import { endWithToken } from "../middleware/revocation.ts";
 import { noteSandboxUse } from "../middleware/sandbox-use.ts";
 

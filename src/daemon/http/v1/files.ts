@@ -1,16 +1,23 @@
 /** Routes to the files of sandboxes. Reading needs a token as well if tokens are configured. */
 import { posix } from "node:path";
 import { z } from "@hono/zod-openapi";
-import { type GuestFile, invalidField, sandboxFileSchema } from "../../../domain/index.ts";
+import {
+  type GuestFile,
+  invalidField,
+  sandboxFileSchema,
+  AppError,
+  type GuestAccess,
+} from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { type Route, flag, route } from "../kit/route.ts";
 import { borrowFileBody } from "../kit/upload.ts";
-import { unpackArchive } from "./file-archives.ts";
 import { changeFiles, readFiles, streamFiles } from "./file-leases.ts";
 import { pathSchema, resolvePath } from "./file-paths.ts";
 import { watchRoute } from "./file-watch.ts";
 import { BYTES, guestRoute } from "./guest-routes.ts";
 import { listSchema, named } from "./schemas.ts";
+import { sniffCompression } from "../../../formats/compression/compression.ts";
+import { decompress, peek } from "../../../formats/compression/decompress.ts";
 
 const tag = "sandboxes";
 const TAR = "application/x-tar";
@@ -124,6 +131,36 @@ const remove = route(
     return new Response(null, { status: 204 });
   },
 );
+
+type Bytes = AsyncIterable<Uint8Array>;
+
+/** zlib reads ahead, while a borrowed chunk is valid only until the next one is requested. */
+async function* copyChunks(borrowed: Bytes): Bytes {
+  for await (const bytes of borrowed) yield Buffer.from(bytes);
+}
+
+/**
+ * Unpacks an uploaded archive, which may be compressed, in a guest.
+ * @throws AppError invalid_request for a damaged archive, and as `GuestAccess.unpack`
+ */
+async function unpackArchive(
+  guest: GuestAccess,
+  folder: string,
+  body: Bytes,
+  options: Parameters<GuestAccess["unpack"]>[2],
+): Promise<void> {
+  async function* readArchive(): Bytes {
+    const { head, rest } = await peek(body);
+    const compression = sniffCompression(head) ?? "none";
+    // The other decoders would occupy the main thread, or start programs on the host.
+    if (compression !== "none" && compression !== "gzip") {
+      const text = `the archive is compressed with ${compression}: send a plain or gzipped archive`;
+      throw new AppError("invalid_request", text);
+    }
+    yield* compression === "gzip" ? decompress(copyChunks(rest), { ignoresTail: true }) : rest;
+  }
+  await guest.unpack(folder, readArchive(), options);
+}
 
 const write = route(
   {

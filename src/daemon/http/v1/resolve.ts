@@ -14,7 +14,7 @@ import {
 import { logFailure } from "../middleware/access-log.ts";
 import type { HostCheck } from "../middleware/host.ts";
 import type { HttpMetrics } from "../middleware/metrics.ts";
-import { chooseRequestId } from "../middleware/request-id.ts";
+import { chooseRequestId } from "../middleware/common-headers.ts";
 import { needsTokenError } from "../kit/callers.ts";
 import type { Identify } from "../middleware/auth.ts";
 import { toPeer, type Bindings, type RouteDeps } from "../kit/ports.ts";

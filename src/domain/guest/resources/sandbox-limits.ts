@@ -1,6 +1,6 @@
 /** Optional hard limits of a sandbox. Without them it gets whatever its neighbours leave idle. */
 import { z } from "zod";
-import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../../base/rate-schemas.ts";
+import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../../base/schema-fields.ts";
 
 export const sandboxLimitsSchema = z.strictObject({
   cpu_millis: z

@@ -6,6 +6,7 @@
 import { statSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { execa } from "execa";
 import {
   type AcceleratorSetting,
   AppError,
@@ -24,7 +25,6 @@ import { readGuestAssets, type GuestAssets } from "../../guest/guest-assets.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "../process/launcher.ts";
 import { LoadResults } from "./load-results.ts";
-import { checkProgram } from "./program-check.ts";
 import {
   KvmMissing,
   MAX_PROBLEM_LENGTH,
@@ -34,6 +34,7 @@ import {
   mayOpenKvm,
   type Chosen,
 } from "./trial.ts";
+import { adviseOnQemu, readOsRelease } from "../../../system/package-advice.ts";
 
 /** Minimum time between two searches for a missing QEMU, however often callers ask. */
 const SEARCH_INTERVAL_MS = 2_000;
@@ -81,6 +82,28 @@ export function assertPageSize(smaps: string): void {
     "driver_unavailable",
     `sandboxes need a host kernel with pages of 4 KiB, in which their memory is saved; this kernel has ${kib} KiB`,
   );
+}
+
+/**
+ * Checks that the host's QEMU can be run, and has the machine type of our guests.
+ * @returns the version of QEMU
+ * @throws AppError driver_unavailable, with advice for this distribution
+ */
+async function checkProgram(program: string, architecture: string): Promise<string> {
+  const run = (...args: string[]) => execa(program, args, { reject: false, timeout: 10_000 });
+  const toError = async (what: string) =>
+    new AppError(
+      "driver_unavailable",
+      `${program} ${what}: ${adviseOnQemu(await readOsRelease(), architecture)}`,
+    );
+  const [about, machines] = await Promise.all([run("--version"), run("-machine", "help")]);
+  const version = /version (\S+)/.exec(about.stdout)?.[1];
+  if (about.failed || version === undefined) throw await toError("cannot be run");
+  const { machine } = describeArchitecture(architecture);
+  // A listing that has failed, as on an overloaded host, proves nothing.
+  if (!machines.failed && !machines.stdout.includes(`\n${machine} `))
+    throw await toError(`${version} lacks the machine type ${machine}`);
+  return version;
 }
 
 /** @throws AppError driver_unavailable or guest_assets_missing, with advice on how to fix it */

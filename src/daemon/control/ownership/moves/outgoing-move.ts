@@ -16,13 +16,14 @@ import {
   type MoveReport,
   type MoveTicket,
   type SandboxExport,
+  originSnapshotId,
+  type SandboxInfo,
 } from "../../../../domain/index.ts";
 import { Offer } from "../../transfer/offer.ts";
 import { imageNames } from "../../volumes/volume-record.ts";
 import { filterNodes, orderNodes, type MoveOrder } from "./choose-target.ts";
-import { assertHasTemplate } from "./deleted-template.ts";
 import { Departure } from "./departure.ts";
-import type { SideDeps } from "./deps.ts";
+import type { SideDeps, MovesDeps } from "./deps.ts";
 import { writeRow } from "./move-rows.ts";
 import type { MoveSubject, Round, RoundProgress } from "./move-rpc.ts";
 import { afterMove, identify } from "./move-subject.ts";
@@ -43,6 +44,25 @@ export interface MoveResult extends MoveReport {
   /** The subject as it is on the target. */
   readonly subject: MoveSubject;
   readonly nodeId: string;
+}
+
+/**
+ * Explains why a sandbox cannot move after its template was deleted in its node's absence.
+ * @throws AppError wrong_status, no_quorum
+ */
+async function assertHasTemplate(
+  { records }: Pick<MovesDeps, "records">,
+  info: SandboxInfo,
+): Promise<void> {
+  const id = originSnapshotId(info);
+  // A node that has just rejoined may not have received the record yet.
+  if ((records.get("template", id) ?? (await records.read("template", id))) !== undefined) return;
+  // Not a hint, because a drain reports only the message.
+  const advice = `copy the files that you need with \`templatecenter cp\`, then run \`templatecenter sandbox delete ${info.sandbox_id}\``;
+  throw new AppError(
+    "wrong_status",
+    `cannot move sandbox ${info.sandbox_id}, because its template ${id} was deleted while its node was absent: ${advice}`,
+  );
 }
 
 export class OutgoingMove {

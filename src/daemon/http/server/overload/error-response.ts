@@ -10,9 +10,9 @@ import { isCubePath } from "../../cube/envelope.ts";
 import { isE2bPath } from "../../e2b/e2b.ts";
 import { toE2bError } from "../../e2b/error-response.ts";
 import { single } from "../../gateway/target.ts";
-import { hostName } from "../../kit/host-name.ts";
+import { hostName } from "../../kit/shared-address.ts";
 import { createSandboxDomains } from "../../middleware/host.ts";
-import { chooseRequestId } from "../../middleware/request-id.ts";
+import { chooseRequestId } from "../../middleware/common-headers.ts";
 import type { AppDeps } from "../../kit/ports.ts";
 
 const message = "the node is overloaded and has not started this request: try again in a second";

@@ -7,8 +7,7 @@ import { single } from "../../gateway/target.ts";
 import type { AppDeps, ListenerKind } from "../../kit/ports.ts";
 import type { RoutePolicy } from "../../kit/route-table.ts";
 import type { OverloadMetrics } from "../../middleware/overload-metrics.ts";
-import { createPaced } from "./paced.ts";
-import type { Queued } from "./queue.ts";
+import { type Queued, QUEUE_LIMITS } from "./queue.ts";
 import { createReject, type Arrival } from "./error-response.ts";
 import { findProject } from "./find-project.ts";
 import { Scheduler } from "./scheduler.ts";
@@ -41,6 +40,26 @@ export interface Gate {
   ): void;
   /** Notes a new connection. */
   accepted(): void;
+}
+
+const REJECTIONS_PER_TURN = 32;
+
+/**
+ * Sends only a few rejections in each turn of the event loop. A client that is rejected sends its
+ * next request, so hundreds at once would make this turn long, and the next one as well.
+ */
+export function createPaced(): (reject: () => void) => void {
+  const due: (() => void)[] = [];
+  const turn = (): void => {
+    const some = due.splice(0, REJECTIONS_PER_TURN);
+    if (due.length > 0) setImmediate(turn);
+    for (const reject of some) reject();
+  };
+  return (reject) => {
+    // Each waiting rejection holds its request in memory.
+    if (due.length >= QUEUE_LIMITS.maxWaiting) reject();
+    else if (due.push(reject) === 1) setImmediate(turn);
+  };
 }
 
 export function createGate(deps: AppDeps, metrics: OverloadMetrics): Gate {

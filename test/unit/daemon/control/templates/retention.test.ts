@@ -4,7 +4,7 @@
  */
 import { beforeEach, describe, expect, it } from "vitest";
 import { PullChecks } from "../../../../../src/daemon/control/artifacts/pull-checks.ts";
-import { renewSnapshot } from "../../../../../src/daemon/control/snapshots/snapshot-expiry.ts";
+import { renewSnapshot } from "../../../../../src/daemon/control/snapshots/snapshot-service.ts";
 import type { RemoveOptions } from "../../../../../src/daemon/control/templates/deletions.ts";
 import { planAll } from "../../../../../src/daemon/control/templates/retention-plan.ts";
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";

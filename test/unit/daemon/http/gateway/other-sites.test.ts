@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from "node:http";
 import { expect, test } from "vitest";
-import { createOtherSiteCheck } from "../../../../../src/daemon/http/gateway/other-sites.ts";
+import { createOtherSiteCheck } from "../../../../../src/daemon/http/gateway/admission.ts";
 
 const isFromOtherSite = createOtherSiteCheck(["node.example", "*.boxes.example"]);
 const HOST = "8888-work.sandbox.localhost:7330";

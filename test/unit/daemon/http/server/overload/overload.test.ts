@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { createOverloadRetry } from "../../../../../../src/client/api/retry.ts";
-import { createPaced } from "../../../../../../src/daemon/http/server/overload/paced.ts";
+import { createPaced } from "../../../../../../src/daemon/http/server/overload/gate.ts";
 import {
   QUEUE_LIMITS,
   type Queued,
