@@ -1,7 +1,8 @@
 /**
  * Six kinds of records are stored and sent inside records of the kind `cluster`, beside an empty
- * configuration, because release 0.4.0 reads and votes on them in that form. Only this file knows
- * the form. The list is closed: a new record gets a kind of its own in entry.ts.
+ * configuration, because the voters' registers have them in that form, and a register cannot move
+ * safely. Only this file knows the form.
+ * The list is closed: a new record gets a kind of its own in entry.ts.
  */
 import { z } from "zod";
 import { accessTokenSchema, type AccessToken } from "../access/access-token.ts";
