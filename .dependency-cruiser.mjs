@@ -95,7 +95,11 @@ const ENTRANCES = [
   "client/docker-api/containers/client-data.ts",
   // Backups, bundles and buckets.
   // Peers.
-  // The conversions that wait for the use of a sandbox.
+  // Sandboxes that arrive by a move, or from a checkpoint, a backup or the bucket.
+  "daemon/control/sandboxes/hand-over.ts",
+  // The conversions that wait for the use of a sandbox, or for its networks.
+  "daemon/control/lifecycle/lazy-conversions.ts",
+  "daemon/control/networks/member-access.ts",
 ];
 
 /** Matches these folders and files of `parent`. */

@@ -229,7 +229,7 @@ export * from "./sandbox/request-limits.ts";
 export * from "./sandbox/lifetime.ts";
 export * from "./sandbox/pending-kills.ts";
 
-export * from "./sandbox/released-containers.ts";
+export * from "./sandbox/folder-volumes.ts";
 export * from "./sandbox/sandbox.ts";
 export * from "./sandbox/suspended-time.ts";
 export * from "./sandbox/memory-wait.ts";

@@ -1,10 +1,11 @@
 /** What a migration of the data folder is. */
-import type { Catalog, Log } from "../domain/index.ts";
+import type { Catalog, Clock, Log } from "../domain/index.ts";
 
 export interface DataFolder {
   readonly dataDir: string;
   /** Open, and read by nothing else yet. */
   readonly catalog: Catalog;
+  readonly clock: Clock;
   readonly log: Log;
 }
 

@@ -15,7 +15,7 @@ export { adoptSingleFiles } from "./chunks/single-files.ts";
 export { ROW_VERSION, storedVersion, tooNew } from "./codec.ts";
 export { FileContentStore, listContentFolders, type ContentChange } from "./content-store.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";
-export { PREEXISTING_FILES, withLockedCatalog } from "./schema.ts";
+export { PREEXISTING_FILES } from "./schema.ts";
 export {
   createIdempotencyStore,
   type IdempotencyState,

@@ -1,6 +1,6 @@
 /** Checks and raises the catalog's version, which is also the version of the whole data folder. */
 import { jsonCodec, tooNew } from "./codec.ts";
-import { levelDatabase, type Database, type Operation } from "./database.ts";
+import type { Database, Operation } from "./database.ts";
 import { SPACES, TABLE_SPACES, spaceKey } from "./spaces.ts";
 
 const SCHEMA_KEY = spaceKey(SPACES.meta, "schema");
@@ -34,19 +34,4 @@ export async function checkSchema(database: Database): Promise<Operation[]> {
   if (text === undefined)
     operations.push(putJson(spaceKey(TABLE_SPACES.setting, PREEXISTING_FILES), null));
   return [...operations, putJson(SCHEMA_KEY, VERSION)];
-}
-
-/**
- * Runs work while holding the catalog's lock, so that no daemon can start.
- * @throws AppError catalog_locked, catalog_too_new, and what `work` throws
- */
-export async function withLockedCatalog(dir: string, work: () => Promise<void>): Promise<void> {
-  const database = await levelDatabase(dir);
-  await database.open();
-  try {
-    await checkSchema(database);
-    await work();
-  } finally {
-    await database.close();
-  }
 }

@@ -2,7 +2,7 @@
 import { findConcurrency, type TemplateService } from "../../domain/index.ts";
 import { AutoStarts } from "../control/lifecycle/auto-starts.ts";
 import { createGuests } from "../control/lifecycle/guests.ts";
-import { ReleasedContainers } from "../control/lifecycle/released/released-containers.ts";
+import { LazyConversions } from "../control/lifecycle/lazy-conversions.ts";
 import { createSandboxService } from "../control/lifecycle/sandbox-service.ts";
 import { StartSources } from "../control/lifecycle/start-sources.ts";
 import { SandboxStarts } from "../control/lifecycle/starts.ts";
@@ -139,9 +139,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     packets,
     commands,
   });
-  const releasedContainers = new ReleasedContainers({
-    queues,
-    hub,
+  const lazyConversions = new LazyConversions({
     transport,
     members,
     volumes,
@@ -177,7 +175,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     sandboxes: {
       list: (ids) => sandboxes.list(ids),
       update: (id, change) => sandboxes.update(id, change),
-      remove: releasedContainers.remove,
+      remove: lazyConversions.remove,
     },
   });
   const autoStarts = new AutoStarts({
@@ -188,7 +186,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     sandboxes,
     wasDeleted,
     starts,
-    releasedContainers,
+    lazyConversions,
     concurrency: findConcurrency(usableCores()).autoStarts,
   });
   return {
@@ -205,14 +203,14 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
       requestLog,
       refuseWhenDraining,
       starts,
-      releasedContainers,
+      lazyConversions,
     }),
     guests: createGuests({
       clock,
       sandboxes,
       driver,
       starts,
-      releasedContainers,
+      lazyConversions,
       commands,
       packets,
       healthChecks,
@@ -224,9 +222,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     start(opened: Closers): void {
       opened.push(packets.start(), servedMounts.start(), networkMembers.start());
       const queues = [
-        ...[cleanup.queue, releasedContainers.rows.queue, leases.queue].map((queue) =>
-          queue.start(),
-        ),
+        ...[cleanup.queue, leases.queue].map((queue) => queue.start()),
         autoDelete.start(),
         healthChecks.start(),
         starts.watch(),

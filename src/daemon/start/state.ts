@@ -270,7 +270,7 @@ export async function openState(
     random,
   });
   opened.push(() => catalog.close());
-  await migrateDataFolder({ dataDir, catalog, log });
+  await migrateDataFolder({ dataDir, catalog, clock, log });
   await spareSpace.keep();
   const preexisting = await openPreexistingFiles(catalog, dataDir, log);
   // Everything is kept until the first refresh, which precedes the first removal.

@@ -1,21 +1,18 @@
 /**
  * The way out of a sandbox with `default_network: false`, which has one only through a network that
  * is not internal. Without a way out, its own rules wait in `suspended_network`, and rules that
- * deny everything take their place. So the sandbox also stays closed on a node with 0.3.0.
+ * deny everything take their place.
  */
-import { z } from "zod";
-import { readOwner } from "../access/owner-labels.ts";
 import type { Caller } from "../access/roles.ts";
 import { AppError } from "../base/errors.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
 import type { NetworkChange } from "../base/network-schema.ts";
-import { type NetworkConfig, toGuestNetwork } from "../guest/egress/network-rules.ts";
+import type { NetworkConfig } from "../guest/egress/network-rules.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import { type ChangeOptions, withChangedNetwork, withStartNetwork } from "./inherited-network.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
-import type { SandboxInfo } from "./sandbox.ts";
 
-/** The empty lists tell these rules from those that a user has set since, on a node with 0.3.0. */
+/** The empty lists tell these rules from a user's own, which no network may replace. */
 const NO_WAY_OUT: NetworkConfig = { allow_internet_access: false, allow_out: [], deny_out: [] };
 
 /** Returns the sandbox's own rules if they are suspended. */
@@ -53,25 +50,6 @@ export const withOwnRules = (
     findSuspendedRules(spec) === undefined,
   );
 
-const releasedDataSchema = z.object({
-  config: z.object({
-    NetworkDisabled: z.literal(false).optional(),
-    HostConfig: z.object({ NetworkMode: z.string().regex(/^(?!(|default|bridge|none)$)/) }),
-  }),
-});
-
-type Owned = Pick<RunSandboxRequest, "owner" | "labels">;
-
-/** The docker-api of 0.3.0 has stored only in its own data that a container lacks the bridge. */
-function lacksBridge(sandbox: Owned, clientData = ""): boolean {
-  if (readOwner(sandbox)?.client !== "docker") return false;
-  try {
-    return releasedDataSchema.safeParse(JSON.parse(clientData)).success;
-  } catch {
-    return false;
-  }
-}
-
 /**
  * Gives a new sandbox its rules. Without the default network it is closed until it joins a network.
  * @param template stays without a way out, unless the role write sends `default_network`
@@ -79,7 +57,7 @@ function lacksBridge(sandbox: Owned, clientData = ""): boolean {
  */
 export function withStartAccess(
   template: SandboxRequest,
-  request: Owned & Pick<RunSandboxRequest, "network" | "default_network" | "client_data">,
+  request: Pick<RunSandboxRequest, "network" | "default_network">,
   caller: Caller | undefined,
 ): SandboxRequest {
   const isLifted = request.default_network !== undefined && caller?.role !== "use";
@@ -89,8 +67,7 @@ export function withStartAccess(
     request.network,
     caller,
   );
-  const { default_network = lacksBridge(request, request.client_data) ? false : undefined } =
-    request;
+  const { default_network } = request;
   if (default_network === undefined) return spec;
   return withWayOut({ ...spec, default_network }, default_network);
 }
@@ -109,24 +86,4 @@ export function withHiddenLocalhost(
 }
 
 /** Reports whether a sandbox's networks decide about its way out. */
-export const followsNetworks = (info: Owned, spec: SandboxRequest): boolean =>
-  spec.default_network === undefined ? lacksBridge(info, spec.client_data) : !spec.default_network;
-
-/**
- * Converts a container of 0.3.0, whose rules also express the effect of its networks. Rules that
- * its networks do not explain are the user's.
- */
-export function withSeparateRules(
-  { forked_from }: Pick<SandboxInfo, "forked_from">,
-  spec: SandboxRequest,
-  hasWayOut: boolean,
-): SandboxRequest {
-  if (spec.default_network !== undefined) return spec;
-  const rules = spec.cube_network_config;
-  const converted = { ...spec, default_network: false };
-  if (hasWayOut || rules === undefined || forked_from !== undefined) return converted;
-  if (rules.allow_internet_access === false && Object.keys(rules).length === 1)
-    return withWayOut(withoutFields(converted, "cube_network_config"), false);
-  // An upgrade must not cut off a container that its user has opened.
-  return { ...spec, default_network: toGuestNetwork(rules).isolated !== true };
-}
+export const followsNetworks = (spec: SandboxRequest): boolean => spec.default_network === false;

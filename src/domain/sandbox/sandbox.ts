@@ -201,7 +201,7 @@ export const sandboxSchema = z.looseObject({
     .array(mountSchema)
     .optional()
     .describe(
-      "volumes whose files are still on the sandbox's own disk, where release 0.3.0 put them",
+      "volumes that are not mounted yet, because their files are still in a container's folder",
     ),
   owner: managingClientSchema.optional(),
   purpose: shortTextSchema

@@ -1,23 +1,10 @@
-/** How a sandbox's wanted state follows from released rows, and from what happens during a start. */
+/** How a sandbox's wanted state follows from what happens during a start. */
 import type { Caller } from "../access/roles.ts";
 import { withoutUndefined } from "../base/fields.ts";
-import { wantsRestart } from "./restart-policy.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 import { isBootUnconfirmed } from "./unconfirmed-boot.ts";
 import type { Wanted } from "./wanted.ts";
-
-/**
- * Finds the restart that a daemon of 0.4.0 or earlier has left unfinished.
- * @param info the row of a sandbox that has a guest
- */
-export function deriveWanted(info: SandboxInfo, nowMs: number): Wanted | undefined {
-  const { main, lease, status, restarted_at = "" } = info;
-  if (main?.pending !== true || (main.error ?? lease) !== undefined) return undefined;
-  const isByPolicy =
-    status === "STOPPED" ? wantsRestart(info, nowMs) : restarted_at > (main.started_at ?? "");
-  return isByPolicy ? { state: "command", cause: "policy" } : undefined;
-}
 
 /** Returns what is left of a start that is given up: no command may run without its networks. */
 export const abandonStart = ({ wanted }: SandboxInfo): Wanted | undefined =>

@@ -18,7 +18,7 @@ test("a migration runs until it has ended once, and a folder with a later one is
   onTestFinished(() => catalog.close());
   // The row as 0.5.0 leaves it.
   await catalog.table("setting").put("migrations", ["drop-oversized-ended", "drop-stray-tokens"]);
-  const folder = { dataDir: "unused", catalog, log };
+  const folder = { dataDir: "unused", catalog, clock: realClock, log };
   const runs: number[] = [];
   const [first, second] = [1, 2].map((number) => ({
     number,
@@ -46,8 +46,34 @@ test("oversized records of deleted sandboxes and stray tokens are dropped, and n
   await catalog.table("sandbox").put("own", { has_tokens: true });
   await catalog.table("sandbox").put("reused", {});
   for (const id of ["own", "reused", "gone"]) await settings.put(`sandbox-tokens/${id}`, {});
-  await migrateDataFolder({ dataDir: "unused", catalog, log });
+  await migrateDataFolder({ dataDir: "unused", catalog, clock: realClock, log });
   const kept: string[] = [];
   for await (const [key] of settings.range()) if (key.includes("/")) kept.push(key);
   expect(kept).toEqual(["ended-sandbox/small", "sandbox-tokens/own"]);
+});
+
+test("a sandbox's row gets today's form, and keeps its tokens", async () => {
+  const catalog = await open();
+  onTestFinished(() => catalog.close());
+  const volumes = [{ name: "data", path: "/data" }];
+  const tokens = { envd: "a", traffic: "b" };
+  const row = {
+    sandbox_id: "box",
+    status: "RUNNING",
+    labels: { "templatecenter.docker": "" },
+    main: { pending: true, started_at: "2026-01-01T00:00:00Z" },
+    restarted_at: "2026-01-01T00:01:00Z",
+    volumes,
+    spec: {},
+  };
+  await catalog.table("sandbox").put("box", { ...row, tokens });
+  await migrateDataFolder({ dataDir: "unused", catalog, clock: realClock, log });
+  expect(await catalog.table("sandbox").get("box")).toEqual({
+    ...row,
+    owner: { client: "docker" },
+    mounts: volumes,
+    wanted: { state: "command", cause: "policy" },
+    has_tokens: true,
+  });
+  expect(await catalog.table("setting").get("sandbox-tokens/box")).toEqual(tokens);
 });

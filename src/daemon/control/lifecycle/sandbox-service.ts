@@ -20,12 +20,12 @@ import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import { RequestLog } from "../secrets/request-log.ts";
 import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
-import type { ReleasedContainers } from "./released/released-containers.ts";
+import type { LazyConversions } from "./lazy-conversions.ts";
 import type { SandboxStarts } from "./starts.ts";
 
 export interface SandboxServiceDeps extends NodeDeps<"records"> {
   readonly starts: SandboxStarts;
-  readonly releasedContainers: ReleasedContainers;
+  readonly lazyConversions: LazyConversions;
   readonly egress: Pick<EgressPolicies, "plan" | "planChange" | "refresh" | "check">;
   readonly requestLog: Pick<RequestLog, "list">;
   readonly sandboxes: Sandboxes;
@@ -50,7 +50,7 @@ function findDroppedRules({ rules }: EgressUpdate, dialect: RuleDialect | undefi
 }
 
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
-  const { releasedContainers, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
+  const { lazyConversions, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
   const get: SandboxService["get"] = (id, { all = false } = {}) => {
     // A project's callers also name an id with their project.
     const { project, name } = splitName(id);
@@ -89,16 +89,14 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     listSummaries: (filter) => sandboxRpc.listSummaries(filter),
     stats: (idOrName) => sandboxes.measure(idOrName),
     async run(request, context) {
-      const adapted = await releasedContainers.adaptRequest(request, context);
-      const created = await starts.create(adapted, context);
-      await releasedContainers.convertNew(created.sandbox_id);
-      return created;
+      const adapted = await lazyConversions.adaptRequest(request, context);
+      return starts.create(adapted, context);
     },
     awaitCleanup: deps.cleanupPlans.awaitCleanup,
     async delete(id, { actor, caller }, { volumes } = {}) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));
       // The role `use` can neither create nor delete volumes.
-      await releasedContainers.remove(id, actor, caller?.role === "use" ? undefined : volumes);
+      await lazyConversions.remove(id, actor, caller?.role === "use" ? undefined : volumes);
     },
     async resume(id, request) {
       refuseWhenDraining();
@@ -107,7 +105,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     async start(id, request) {
       refuseWhenDraining();
       const before = get(id);
-      await releasedContainers.prepare(before.sandbox_id);
+      await lazyConversions.prepare(before.sandbox_id);
       await starts.start(before.sandbox_id, request);
       return readAgain(before);
     },

@@ -266,7 +266,7 @@ export class SandboxStarts {
     });
   }
 
-  /** Ends the rollback of an earlier daemon, which may be of a release without wanted states. */
+  /** Ends a rollback that a crash has interrupted after the restore. */
   completeRollback(id: string): Promise<void> {
     return this.#exclusively(id, async () => {
       await this.#storeRollback(id);

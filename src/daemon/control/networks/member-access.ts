@@ -4,9 +4,13 @@ import {
   type SandboxRequest,
   followsNetworks,
   networkKey,
-  withSeparateRules,
   withWayOut,
 } from "../../../domain/index.ts";
+import {
+  UNMARKED,
+  hasMixedRules,
+  separateRules,
+} from "../../../migrations/sandboxes/mixed-rules.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { LockedAccess } from "../sandboxes/operations/sandbox-network.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
@@ -37,7 +41,7 @@ export class MemberAccess {
       watch: () => [packets.watchSandboxes((id) => queue.add(id))],
       isDue: (id) => {
         const row = this.#findFollower(id);
-        return row !== undefined && this.#derive(row.info, row.spec) !== row.spec;
+        return row !== undefined && this.#needsRepair(row.info, row.spec);
       },
       run: (id) => sandboxes.changeAccess(id, (access) => this.#repair(access)),
     });
@@ -56,10 +60,11 @@ export class MemberAccess {
   ): Promise<T> {
     const { packets, sandboxes } = this.#deps;
     if (this.#findFollower(id) === undefined) return write();
-    return sandboxes.changeAccess(id, async ({ info, spec: stored, store }) => {
+    return sandboxes.changeAccess(id, async (access) => {
+      const { info, store } = access;
+      const spec = await this.#convert(access);
       const waysOut = this.#listWaysOut(info);
-      const spec = withSeparateRules(info, stored, waysOut.length > 0);
-      const follows = followsNetworks(info, spec);
+      const follows = followsNetworks(spec);
       const isLast = direction === "leave" && waysOut.length === 1 && waysOut[0] === key;
       await store(follows && isLast ? withWayOut(spec, false) : spec);
       const written = await write();
@@ -72,7 +77,8 @@ export class MemberAccess {
   #findFollower(id: string) {
     const { sandboxes } = this.#deps;
     const { info, spec } = sandboxes.findRow(id) ?? {};
-    if (info === undefined || spec === undefined || !followsNetworks(info, spec)) return undefined;
+    if (info === undefined || spec === undefined) return undefined;
+    if (!followsNetworks(spec) && !hasMixedRules(info)) return undefined;
     // Sandboxes that arrive or have left are not listed.
     return sandboxes.list([id]).length > 0 ? { info, spec } : undefined;
   }
@@ -83,23 +89,35 @@ export class MemberAccess {
       .list(info)
       .flatMap(({ network }) => (network.internal ? [] : networkKey(network)));
 
-  #derive(info: SandboxInfo, stored: SandboxRequest): SandboxRequest {
+  #derive(info: SandboxInfo, spec: SandboxRequest): SandboxRequest {
     const hasWayOut = this.#listWaysOut(info).length > 0;
-    const spec = withSeparateRules(info, stored, hasWayOut);
     // A copy begins in no network, with the access of its original.
     const isLoneCopy =
       info.forked_from !== undefined && this.#deps.packets.index.list(info).length === 0;
-    return isLoneCopy || !followsNetworks(info, spec) ? spec : withWayOut(spec, hasWayOut);
+    return isLoneCopy || !followsNetworks(spec) ? spec : withWayOut(spec, hasWayOut);
   }
 
-  async #repair({ info, spec, store }: LockedAccess): Promise<void> {
+  #needsRepair = (info: SandboxInfo, spec: SandboxRequest): boolean =>
+    hasMixedRules(info) || this.#derive(info, spec) !== spec;
+
+  /** Completes the conversion of a sandbox that a migration has marked. Returns its request. */
+  async #convert({ info, spec, store }: LockedAccess): Promise<SandboxRequest> {
+    if (!hasMixedRules(info)) return spec;
+    const separated = separateRules(info, spec, this.#listWaysOut(info).length > 0);
+    await store(separated, UNMARKED);
+    return separated;
+  }
+
+  async #repair(access: LockedAccess): Promise<void> {
     const { records, packets } = this.#deps;
-    if (this.#derive(info, spec) === spec) return;
+    const { info, store } = access;
+    if (!this.#needsRepair(info, access.spec)) return;
     // After a move, this node's catalog may still have a membership that has ended.
     for (const key of this.#listWaysOut(info)) {
       await records.read("network", key);
       packets.follow(key);
     }
+    const spec = await this.#convert(access);
     await store(this.#derive(info, spec));
   }
 }

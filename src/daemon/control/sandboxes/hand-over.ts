@@ -20,6 +20,7 @@ import {
   type SandboxRequest,
   type Sighting,
 } from "../../../domain/index.ts";
+import { upgradeSandbox } from "../../../migrations/sandboxes/sandbox-forms.ts";
 import { assertHostStays } from "./admission/host-stopping.ts";
 import type { SandboxContext } from "./context.ts";
 import { explainSighting, giveUpMissing, noteExit } from "./background/monitor.ts";
@@ -270,7 +271,9 @@ export class SandboxHandOver {
       events = await this.#explain(here, await this.#continue(row, signal));
     const now = this.#context.clock.now();
     const { info } = events.reduce((at, event) => transition(at, event, now), toSandboxModel(here));
-    await this.#arrive(sandbox, { ...row, info }, local);
+    // Moves, checkpoints, backups and the bucket all end here.
+    const upgraded = upgradeSandbox({ info, spec: row.spec });
+    await this.#arrive(sandbox, { ...row, ...upgraded }, local);
     return sandbox.info;
   }
 

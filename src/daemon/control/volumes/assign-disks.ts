@@ -5,7 +5,7 @@ import {
   type VolumeMount,
   type SandboxMount,
   AppError,
-  findSourceSandbox,
+  isFillingFromFolder,
   isMainRunning,
   listWantedDisks,
   qualifiedName,
@@ -21,11 +21,13 @@ export const sharedVolumeError = (name: string, sandbox_id: string): AppError =>
   );
 
 /**
- * Files that a command has deleted must not return at its next start. Only the folders of a
- * container of 0.3.0 fill their volumes later.
+ * Files that a command has deleted must not return at its next start. Only a container's
+ * folder that becomes a volume fills it later.
  */
-export const mayFill = ({ sandbox_id, main }: SandboxInfo, { name, fill }: SandboxMount): boolean =>
-  fill === true && (main?.started_at === undefined || findSourceSandbox(name) === sandbox_id);
+export function mayFill({ sandbox_id, main }: SandboxInfo, mount: SandboxMount): boolean {
+  if (main?.started_at === undefined) return mount.fill === true;
+  return isFillingFromFolder(sandbox_id, mount);
+}
 
 /** A served sandbox has no disk, and connects to the volume only when it has a request. */
 function assertNotShared({ project, volumes = [] }: SandboxInfo, others: readonly SandboxInfo[]) {

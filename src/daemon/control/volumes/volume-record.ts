@@ -28,7 +28,7 @@ export const recordSchema = z.object({
   labels: stringMapSchema.optional(),
   owner: managingClientSchema.optional(),
   client_data: z.string().optional(),
-  /** 0.3.0 drops this field when it writes the record. See `withoutEnclosedVolumes`. */
+  /** Absent if the volume may have the files of a container's anonymous volumes inside it. */
   allows_inner_volumes: z.boolean().optional(),
   move_count: count.optional(),
   /** Nodes that should hold it, with this one. Absent if 1. */

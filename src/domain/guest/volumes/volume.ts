@@ -188,8 +188,8 @@ export const volumeSchema = z.looseObject({
     .boolean()
     .optional()
     .describe(
-      "containers get anonymous volumes at paths inside this volume; absent if release 0.3.0 " +
-        "may have stored the files of such paths in this volume",
+      "containers get anonymous volumes at paths inside this volume; absent if this volume " +
+        "itself may have the files of such paths",
     ),
   move_count: z
     .number()

@@ -1,7 +1,6 @@
 import { describe, expect, it } from "vitest";
 import {
   AppError,
-  deriveWanted,
   nextStep,
   toFailureFields,
   toWantedAfterExit,
@@ -14,7 +13,7 @@ import {
   type Wanted,
 } from "../../../../src/domain/index.ts";
 
-const [EARLIER, LATER] = ["2026-01-01T00:00:00.000Z", "2026-01-01T00:01:00.000Z"];
+const LATER = "2026-01-01T00:01:00.000Z";
 const NOW = Date.parse(LATER);
 const COMMAND: Wanted = { state: "command", cause: "request" };
 const joins = { networks: [{ name: "back" }] };
@@ -108,26 +107,6 @@ it("outlasts a guest only while the command is pending, and never a stop", () =>
   expect(toWantedAfterExit(pending)).toBe(COMMAND);
   expect(toWantedAfterExit({ ...pending, main: { started_at: LATER } })).toBeUndefined();
   expect(toWantedAfterExit({ ...pending, wanted: toWantedAfterStop(pending) })).toBeUndefined();
-});
-
-describe("a released row", () => {
-  const main = { pending: true, started_at: EARLIER };
-  const restarted = row({ restart: "always", main, restarted_at: LATER });
-
-  it("wants the command of a guest that its policy has booted", () => {
-    const wanted = { state: "command", cause: "policy" };
-    expect(deriveWanted(restarted, NOW)).toEqual(wanted);
-    expect(deriveWanted(row({ restart: "always", main, status: "STOPPED" }), NOW)).toEqual(wanted);
-  });
-
-  it.each<[string, Partial<SandboxInfo>]>([
-    ["an idle start", { restarted_at: undefined }],
-    ["a lease", { lease: { restarts: true } }],
-    ["a failed command", { main: { ...main, error: { code: "command_not_found", detail: "" } } }],
-    ["its command's start", { main: { started_at: LATER } }],
-  ])("wants nothing after %s", (_name, fields) => {
-    expect(deriveWanted({ ...restarted, ...fields }, NOW)).toBeUndefined();
-  });
 });
 
 describe("a failed step", () => {

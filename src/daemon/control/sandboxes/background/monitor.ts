@@ -10,7 +10,6 @@ import {
   isBuildGuest,
   timestampNow,
   withoutUndefined,
-  deriveWanted,
   toBootFields,
   type SandboxEnd,
   type SandboxEvent,
@@ -169,10 +168,6 @@ async function recoverSandbox(
   // The move decides what becomes of the sandbox.
   if (["leaving", "left", "arriving"].includes(sandbox.state.kind)) return;
   await sandbox.run("update", async () => {
-    const hasGuest = sighting?.kind === "running" || sighting?.kind === "paused";
-    const wanted =
-      hasGuest && !sandbox.info.wanted && deriveWanted(sandbox.info, context.clock.now());
-    if (wanted) sandbox.note({ type: "update", fields: { wanted } });
     if (sighting === undefined) await giveUpMissing(context, sandbox);
     else if (sandbox.state.kind === "starting") await undoStart(context, sandbox);
     else await sandbox.record(...(await explainSighting(context, sandbox.info, sighting)));

@@ -77,15 +77,15 @@ export interface LockedAccess {
   readonly info: SandboxInfo;
   readonly spec: SandboxRequest;
   /** Stores a request with other rules. A guest without a process gets them when it runs again. */
-  readonly store: (spec: SandboxRequest) => Promise<void>;
+  readonly store: (spec: SandboxRequest, fields?: Partial<SandboxInfo>) => Promise<void>;
 }
 
 export const toLockedAccess = (context: SandboxContext, sandbox: Sandbox): LockedAccess => ({
   info: sandbox.info,
   spec: sandbox.requireSpec(),
-  async store(spec) {
+  async store(spec, fields) {
     const before = sandbox.requireSpec().cube_network_config;
-    await sandbox.reconfigure(spec, networkFacts(spec, context), async () => {
+    await sandbox.reconfigure(spec, { ...networkFacts(spec, context), ...fields }, async () => {
       if (!hasProcess(sandbox.info) || spec.cube_network_config === before) return;
       await context.driver
         .setNetwork(sandbox.id, toRestrictedGuest(context, spec, sandbox.info))

@@ -1,12 +1,5 @@
 /** How a sandbox is stored in the node's catalog. */
-import {
-  type Catalog,
-  type LocalWrite,
-  type SandboxInfo,
-  type SandboxRequest,
-  withServedFolders,
-  withoutServedFolders,
-} from "../../../../domain/index.ts";
+import type { Catalog, LocalWrite, SandboxInfo, SandboxRequest } from "../../../../domain/index.ts";
 import type { StoredTokens } from "../access/sandbox-tokens.ts";
 
 /** Everything that a node's catalog has about a sandbox. */
@@ -17,14 +10,13 @@ export interface SandboxRow {
   readonly tokens?: StoredTokens;
 }
 
-type StoredRow = SandboxInfo & Omit<SandboxRow, "info"> & { has_tokens?: boolean };
+type StoredRow = SandboxInfo & Pick<SandboxRow, "spec"> & { has_tokens?: boolean };
 
 const TOKEN_ROWS = "sandbox-tokens/";
 
 /** @param row absent to delete the sandbox's rows */
 export function toSandboxWrites(sandboxId: string, row?: SandboxRow): LocalWrite[] {
-  const spec = row?.spec && withServedFolders(row.info, row.spec);
-  const value = row && { ...row.info, spec, has_tokens: row.tokens !== undefined };
+  const value = row && { ...row.info, spec: row.spec, has_tokens: row.tokens !== undefined };
   return [
     { table: "sandbox", key: sandboxId, value },
     { table: "setting", key: TOKEN_ROWS + sandboxId, value: row?.tokens },
@@ -38,11 +30,7 @@ export async function* readSandboxRows(catalog: Catalog): AsyncGenerator<Sandbox
   }
   for await (const [id, row] of catalog.table("sandbox").range()) {
     // The note is dropped, because the driver reports its problem again if that still exists.
-    const { spec, tokens, has_tokens, note: _note, ...info } = row as StoredRow;
-    yield {
-      info,
-      spec: spec && withoutServedFolders(info, spec),
-      tokens: has_tokens === true ? tokenRows.get(id) : tokens,
-    };
+    const { spec, has_tokens, note: _note, ...info } = row as StoredRow;
+    yield { info, spec, tokens: has_tokens === true ? tokenRows.get(id) : undefined };
   }
 }

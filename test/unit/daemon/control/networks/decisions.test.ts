@@ -17,6 +17,7 @@ import {
   withStartAccess,
   withWayOut,
 } from "../../../../../src/domain/index.ts";
+import { upgradeSandbox } from "../../../../../src/migrations/sandboxes/sandbox-forms.ts";
 import { createQueues, untilIdle } from "../../../../support/work.ts";
 
 const CLOSED = { allow_internet_access: false };
@@ -61,7 +62,14 @@ function openMember(spec: SandboxRequest, networks: readonly string[], info = BO
       list: () => [info],
       findRow: () => row,
       findProject: () => undefined,
-      changeAccess: (_id, work) => work({ ...row, store: async (next) => void (row.spec = next) }),
+      changeAccess: (_id, work) =>
+        work({
+          ...row,
+          store: async (next, fields) => {
+            row.spec = next;
+            row.info = { ...row.info, ...fields };
+          },
+        }),
     },
   });
   return {
@@ -158,9 +166,14 @@ describe("a member's way out", () => {
     "of a container of 0.3.0 in %s with the rules %j is kept",
     async (NetworkMode, cube_network_config, expected) => {
       const client_data = JSON.stringify({ config: { HostConfig: { NetworkMode } } });
+      const { info, spec } = upgradeSandbox({
+        info: BOX,
+        spec: { client_data, cube_network_config },
+      });
       const { row, repair, join, leave } = openMember(
-        { client_data, cube_network_config },
+        spec,
         NetworkMode === "bridge" ? [] : [NetworkMode],
+        info,
       );
       const seen = [];
       for (const step of [repair, () => leave(NetworkMode), () => join("second")]) {
@@ -168,6 +181,7 @@ describe("a member's way out", () => {
         seen.push(isCutOff(row.spec));
       }
       expect(seen).toEqual(expected);
+      expect(row.info).toEqual({ ...BOX, owner: { client: "docker" } });
     },
   );
 });

@@ -4,7 +4,7 @@ import { readdir, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { withoutEnclosedVolumes } from "../../../../../src/daemon/control/lifecycle/released/enclosed-volumes.ts";
+import { withoutEnclosedVolumes } from "../../../../../src/migrations/sandboxes/enclosed-volumes.ts";
 import { Volumes } from "../../../../../src/daemon/control/volumes/volume-store.ts";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
@@ -191,11 +191,12 @@ test("only a volume with files of 0.3.0 takes the place of an anonymous volume i
     await creator.create({ name: `from-${name}`, from: `${name}:one` }, context);
   }
   const restarted = await serve();
+  const find = async (key: string) => (key === "inner" ? undefined : restarted.find(key));
   const hasInnerVolume = async (name: string) => {
     const inner = { name: "inner", path: "/app/modules", anonymous: true };
     const mounts = [{ name, path: "/app" }, inner];
     const request = { template_id: "tpl-1", owner: { client: "docker" }, mounts };
-    return (await withoutEnclosedVolumes(restarted, request, undefined)).mounts?.includes(inner);
+    return (await withoutEnclosedVolumes({ find }, request, undefined)).mounts?.includes(inner);
   };
   const found = await Promise.all(["old", "from-old", "new", "from-new"].map(hasInnerVolume));
   expect(found).toEqual([false, false, true, true]);

@@ -12,41 +12,25 @@ import {
   VOLUME_BYTES,
   chooseMountBytes,
   errorText,
-  findSourceSandbox,
+  isFillingFromFolder,
   isMainRunning,
   listFolderVolumes,
+  listUnsavedFolders,
   qualifiedName,
   toErrorCode,
   withoutFields,
-} from "../../../../domain/index.ts";
-import type { Inventory } from "../../inventory/inventory.ts";
-import type { Quotas } from "../../quotas/quotas.ts";
-import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
-import type { NodeVolumes } from "../../volumes/volume-service.ts";
-import type { Volumes } from "../../volumes/volume-store.ts";
-import { assertUnused } from "../../volumes/volume-use.ts";
-import type { SandboxStarts } from "../starts.ts";
-import type { ReleasedRows } from "./released-rows.ts";
+} from "../../domain/index.ts";
+import type { ClusterVolumes, NodeSandboxes, NodeStarts } from "./node-ports.ts";
 
 const ACTOR = "upgrade";
 const CONTEXT = { requestId: ACTOR, actor: ACTOR };
 const LABELS = { [ANONYMOUS_LABEL]: "" };
 
-export interface FolderDeps {
-  readonly sandboxes: Pick<
-    Sandboxes,
-    "list" | "listByVolume" | "findRow" | "read" | "update" | "measureDisk" | "stop"
-  >;
-  readonly starts: Pick<SandboxStarts, "lease" | "resume">;
-  readonly volumes: Pick<Volumes, "get" | "remove" | "assertNotHeld">;
-  readonly volumeService: Pick<NodeVolumes, "create" | "surveyNeeds">;
-  readonly inventory: Pick<Inventory, "updateVolume">;
-  readonly quotas: Pick<Quotas, "measureFreeDisk">;
-  readonly rows: Pick<ReleasedRows, "convert">;
+interface FolderDeps {
+  readonly sandboxes: NodeSandboxes;
+  readonly starts: NodeStarts;
+  readonly volumes: ClusterVolumes;
 }
-
-const isFilling = (id: string, { name, fill }: SandboxMount): boolean =>
-  fill === true && findSourceSandbox(name) === id;
 
 const busyError = (id: string): AppError =>
   new AppError("volume_busy", `sandbox ${id} or its volumes are in use: try again`);
@@ -59,27 +43,25 @@ export class FolderVolumes {
     this.#deps = deps;
   }
 
-  /** Lists the volumes that do not have the files of the container's folders yet. */
-  listUnsaved(id: string): SandboxMount[] {
+  #listUnsaved(id: string): SandboxMount[] {
     const { info, spec } = this.#deps.sandboxes.findRow(id) ?? {};
-    if (info === undefined || spec === undefined) return [];
-    const filling = (info.mounts ?? []).filter((mount) => isFilling(id, mount));
-    return [...filling, ...listFolderVolumes(info, spec)];
+    return info === undefined || spec === undefined ? [] : listUnsavedFolders(info, spec);
   }
 
   /**
    * Saves the folders if the caller wants to keep its volumes, or if another sandbox awaits them.
-   * @param withVolumes absent from the clients of 0.3.0, which expect the folders to be deleted
+   * @param withVolumes absent if the caller expects the folders to go with the sandbox
    */
   async beforeDeletion(id: string, withVolumes: boolean | undefined): Promise<void> {
-    const { sandboxes, volumeService } = this.#deps;
-    const folders = this.listUnsaved(id);
+    const { sandboxes, volumes } = this.#deps;
+    const folders = this.#listUnsaved(id);
     if (folders.length === 0) return;
     const { project, delete_when } = sandboxes.read(id).info;
     let isKept = withVolumes === false && delete_when === undefined;
-    for (const key of folders.map(({ name }) => qualifiedName(project, name))) {
-      const needs = isKept ? [] : (await volumeService.surveyNeeds(key)).needsByKey.get(key);
-      isKept ||= needs?.some(({ sandbox_id }) => sandbox_id !== id) === true;
+    for (const { name } of folders) {
+      if (isKept) break;
+      const needs = await volumes.listNeeds(qualifiedName(project, name));
+      isKept = needs.some(({ sandbox_id }) => sandbox_id !== id);
     }
     if (!isKept) return;
     await this.save(id, { kills: true }).catch((error: unknown) => {
@@ -95,10 +77,9 @@ export class FolderVolumes {
    * @throws AppError as `VolumeService.create` and `SandboxService.start`; the folders then stay
    */
   save(id: string, { kills = false } = {}): Promise<boolean> {
-    const { sandboxes, rows } = this.#deps;
+    const { sandboxes } = this.#deps;
     return this.#lock.run(id, async () => {
-      await rows.convert(id);
-      if (this.listUnsaved(id).length === 0) return true;
+      if (this.#listUnsaved(id).length === 0) return true;
       const { info, spec } = sandboxes.read(id);
       if (isMainRunning(info) && !kills) return false;
       await this.powerOff(id);
@@ -124,10 +105,10 @@ export class FolderVolumes {
   }
 
   async #createVolumes(info: SandboxInfo, folders: readonly SandboxMount[]): Promise<void> {
-    const { sandboxes, quotas, volumeService } = this.#deps;
+    const { sandboxes, volumes } = this.#deps;
     const { project, owner } = info;
     const { min, max } = VOLUME_BYTES;
-    const freeBytes = await quotas.measureFreeDisk(project);
+    const freeBytes = await volumes.measureFreeQuota(project);
     // Any of the folders may have all that the container has written.
     const wanted = Math.min(
       2 * (await sandboxes.measureDisk(info)),
@@ -137,37 +118,29 @@ export class FolderVolumes {
     const context = { ...CONTEXT, caller: { actor: ACTOR, project } };
     for (const folder of folders) {
       const { name } = folder;
-      await this.#discard(qualifiedName(project, name));
+      // The volume of a failed attempt would miss the container's later changes.
+      await volumes.discard(qualifiedName(project, name), ACTOR);
       const usual = chooseMountBytes(folder, folders, freeBytes);
       const size_bytes = Math.max(usual, Math.floor(wanted / min) * min);
-      await volumeService.create({ name, size_bytes, owner, labels: LABELS }, context);
+      await volumes.create({ name, size_bytes, owner, labels: LABELS }, context);
     }
-  }
-
-  /**
-   * Removes the volume of a failed attempt, which would miss the container's later changes. The
-   * volume service would refuse that while a successor awaits the volume.
-   */
-  async #discard(key: string): Promise<void> {
-    const { volumes, inventory, sandboxes } = this.#deps;
-    if (volumes.get(key)?.created_by !== ACTOR) return;
-    volumes.assertNotHeld(key);
-    assertUnused(sandboxes.listByVolume(key), key, "stop that first");
-    await inventory.updateVolume(await volumes.remove(key), false);
   }
 
   async #fill(id: string, folders: readonly SandboxMount[]): Promise<void> {
     const { sandboxes, starts } = this.#deps;
     await sandboxes.update(id, ({ info: { status, mounts = [] } }) => {
       if (status !== "STOPPED") throw busyError(id);
-      return { fields: { mounts: [...mounts, ...folders.map((one) => ({ ...one, fill: true }))] } };
+      const filling = folders.map((folder) => ({ ...folder, fill: true }));
+      return { fields: { mounts: [...mounts, ...filling] } };
     });
     const release = await starts.lease(id, { boots: true });
     try {
       await sandboxes.update(id, ({ info: { status, mounts = [], volumes = [] } }) => {
         const hasDisk = ({ name }: SandboxMount) => volumes.some((disk) => disk.name === name);
-        if (status !== "RUNNING" || !this.listUnsaved(id).every(hasDisk)) throw busyError(id);
-        const filled = mounts.map((one) => (isFilling(id, one) ? withoutFields(one, "fill") : one));
+        if (status !== "RUNNING" || !this.#listUnsaved(id).every(hasDisk)) throw busyError(id);
+        const filled = mounts.map((mount) =>
+          isFillingFromFolder(id, mount) ? withoutFields(mount, "fill") : mount,
+        );
         return { fields: { mounts: filled } };
       });
     } finally {
@@ -184,6 +157,7 @@ export class FolderVolumes {
         throw busyError(id);
       return { fields: { mounts, volumes } };
     });
-    for (const { name } of folders) await this.#discard(qualifiedName(project, name));
+    for (const { name } of folders)
+      await this.#deps.volumes.discard(qualifiedName(project, name), ACTOR);
   }
 }

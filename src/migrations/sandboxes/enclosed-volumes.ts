@@ -6,12 +6,10 @@ import {
   type MountRequest,
   type RunSandboxRequest,
   findSourceSandbox,
-  isAppError,
-  isEnclosedFolder,
   qualifiedName,
-  readOwner,
-} from "../../../../domain/index.ts";
-import type { NodeVolumes } from "../../volumes/volume-service.ts";
+} from "../../domain/index.ts";
+import { isEnclosedFolder } from "./container-volumes.ts";
+import type { ClusterVolumes } from "./node-ports.ts";
 
 /** Returns the volume that would otherwise have the files at the path. */
 function findOuterVolume({ mounts = [], guest = {} }: RunSandboxRequest, inner: string) {
@@ -29,22 +27,18 @@ const isReplaceable = (mount: MountRequest): boolean =>
   isEnclosedFolder(mount) ||
   (mount.anonymous === true && findSourceSandbox(mount.name) === undefined);
 
+/** @param request a container's */
 export async function withoutEnclosedVolumes(
-  volumeService: Pick<NodeVolumes, "find">,
+  volumes: Pick<ClusterVolumes, "find">,
   request: RunSandboxRequest,
   project: string | undefined,
 ): Promise<RunSandboxRequest> {
-  if (request.mounts === undefined || readOwner(request)?.client !== "docker") return request;
-  const find = ({ name }: MountRequest) =>
-    volumeService.find(qualifiedName(project, name)).catch((error: unknown) => {
-      if (!isAppError(error, "volume_not_found")) throw error;
-      return undefined;
-    });
+  const find = ({ name }: MountRequest) => volumes.find(qualifiedName(project, name));
   const mounts = [];
-  for (const mount of request.mounts) {
+  for (const mount of request.mounts ?? []) {
     const outer = isReplaceable(mount) ? findOuterVolume(request, mount.path) : undefined;
     const volume = outer && (await find(outer));
-    // A later docker-api sets an owner, which also a node with 0.3.0 keeps.
+    // 0.3.0 drops `allows_inner_volumes` when it writes a record, but keeps a later client's owner.
     const wouldHide =
       volume !== undefined && volume.allows_inner_volumes !== true && volume.owner === undefined;
     if (!wouldHide || (await find(mount)) !== undefined) mounts.push(mount);

@@ -2,7 +2,6 @@
  * Gives sandboxes the anonymous volumes of containers of 0.3.0. Compose creates a successor while
  * the old container still writes those folders, so the successor's mounts wait for its start.
  */
-import { z } from "zod";
 import {
   AppError,
   type CallContext,
@@ -11,37 +10,22 @@ import {
   type SandboxInfo,
   type SandboxMount,
   findSourceSandbox,
-  isEnclosedFolder,
   isMainRunning,
   withoutFields,
-} from "../../../../domain/index.ts";
-import type { NodeDeps } from "../../deps/node-deps.ts";
-import { assertMayCreateVolume, type CreatedVolumes } from "../../mounts/created-volumes.ts";
-import { defineProtocol } from "../../rpc/protocol.ts";
-import { type RpcClient, createRpcClient, serveRpc } from "../../rpc/rpc.ts";
-import type { SandboxRpc } from "../../sandboxes/cluster/sandbox-rpc.ts";
-import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
+} from "../../domain/index.ts";
+import { isEnclosedFolder } from "./container-volumes.ts";
 import type { FolderVolumes } from "./folder-volumes.ts";
+import type { ClusterVolumes, NodeSandboxes } from "./node-ports.ts";
 
-const word = z.string().max(256);
-
-export const folderVolumeProtocol = defineProtocol({
-  id: "folder-volumes",
-  subject: "a request for a container's folders",
-  methods: {
-    save: {
-      request: z.object({ sandbox_id: word, project: word.optional() }),
-      response: z.looseObject({ is_running: z.boolean() }),
-      timeoutMs: 3_600_000,
-    },
-  },
-});
-
-export interface DeferredDeps extends NodeDeps<"transport" | "members"> {
-  readonly sandboxes: Pick<Sandboxes, "list" | "update">;
-  readonly sandboxRpc: Pick<SandboxRpc, "find">;
-  readonly createdVolumes: Pick<CreatedVolumes, "exists">;
-  readonly folderVolumes: Pick<FolderVolumes, "save" | "powerOff">;
+interface DeferredDeps {
+  readonly sandboxes: Pick<NodeSandboxes, "list" | "update">;
+  readonly volumes: Pick<ClusterVolumes, "assertObtainable">;
+  readonly folderVolumes: Pick<FolderVolumes, "powerOff">;
+  /**
+   * Has the node of the volume's container save its folders.
+   * @returns false while that container runs
+   */
+  readonly saveAtSource: (name: string, project: string | undefined) => Promise<boolean>;
 }
 
 function runningError({ name }: SandboxMount): AppError {
@@ -60,23 +44,10 @@ function enclosedError({ path }: SandboxMount): AppError {
 
 export class DeferredMounts {
   readonly #deps: DeferredDeps;
-  readonly #client: RpcClient<typeof folderVolumeProtocol.methods>;
   readonly #lock = new KeyedLock();
 
   constructor(deps: DeferredDeps) {
     this.#deps = deps;
-    const handlers = {
-      async save({ sandbox_id, project }: Pick<SandboxInfo, "sandbox_id" | "project">) {
-        const [source] = deps.sandboxes.list([sandbox_id]);
-        if (source === undefined)
-          throw new AppError("volume_busy", `sandbox ${sandbox_id} has just left: try again`);
-        return {
-          is_running: source.project === project && !(await deps.folderVolumes.save(sandbox_id)),
-        };
-      },
-    };
-    serveRpc(deps.transport, folderVolumeProtocol, handlers);
-    this.#client = createRpcClient(deps, folderVolumeProtocol, handlers);
   }
 
   /**
@@ -87,14 +58,14 @@ export class DeferredMounts {
     request: RunSandboxRequest,
     context: CallContext,
   ): Promise<RunSandboxRequest & Pick<SandboxInfo, "deferred_mounts">> {
+    const { volumes, saveAtSource } = this.#deps;
     const { mounts = [] } = request;
     const project = context.caller?.project;
     const deferred: typeof mounts = [];
     for (const mount of mounts.filter(({ name }) => findSourceSandbox(name) !== undefined)) {
       if (isEnclosedFolder(mount)) throw enclosedError(mount);
-      if (!(await this.#deps.createdVolumes.exists(project, mount.name)))
-        assertMayCreateVolume(context, mount.name);
-      if (await this.#save(mount, project)) continue;
+      await volumes.assertObtainable(mount.name, context);
+      if (await saveAtSource(mount.name, project)) continue;
       if (request.main === undefined) throw runningError(mount);
       deferred.push(mount);
     }
@@ -108,13 +79,13 @@ export class DeferredMounts {
 
   /** Call this before a sandbox starts its command, or is leased. @throws AppError as `defer` */
   settle(id: string): Promise<void> {
-    const { sandboxes, folderVolumes } = this.#deps;
+    const { sandboxes, folderVolumes, saveAtSource } = this.#deps;
     return this.#lock.run(id, async () => {
       const [info] = sandboxes.list([id]);
       const due = info?.deferred_mounts?.filter((mount) => !isEnclosedFolder(mount)) ?? [];
       if (info === undefined || due.length === 0 || isMainRunning(info)) return;
       for (const mount of due)
-        if (!(await this.#save(mount, info.project))) throw runningError(mount);
+        if (!(await saveAtSource(mount.name, info.project))) throw runningError(mount);
       await folderVolumes.powerOff(id);
       await sandboxes.update(id, ({ info: { mounts = [], deferred_mounts = [] } }) => {
         const added = due.filter(({ path }) => !mounts.some((mount) => mount.path === path));
@@ -127,16 +98,5 @@ export class DeferredMounts {
         };
       });
     });
-  }
-
-  /** @returns false while the volume's files are in a container that runs */
-  async #save({ name }: SandboxMount, project: string | undefined): Promise<boolean> {
-    const { sandboxRpc } = this.#deps;
-    const { location } = await sandboxRpc.find(findSourceSandbox(name) ?? "");
-    if (location === undefined || location.isEnded) return true;
-    const { nodeId: node_id, sandboxId: sandbox_id, isUnreachable } = location;
-    const what = `the volume ${name} comes from a container on node ${node_id}`;
-    if (isUnreachable) throw new AppError("peer_unreachable", `${what}, which does not respond`);
-    return !(await this.#client.call(node_id, "save", { sandbox_id, project })).is_running;
   }
 }
