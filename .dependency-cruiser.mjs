@@ -91,6 +91,8 @@ const PURE_PACKAGES = [
 const ENTRANCES = [
   // The data folder.
   "daemon/start/state.ts",
+  "daemon/start/chunks.ts",
+  "daemon/start/http.ts",
   // What docker-api has stored with containers.
   "client/docker-api/containers/client-data.ts",
   // Backups, bundles and buckets.

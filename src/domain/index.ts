@@ -199,7 +199,6 @@ export * from "./sandbox/batch.ts";
 export * from "./sandbox/commit.ts";
 export * from "./sandbox/delivery.ts";
 export * from "./sandbox/container-limits.ts";
-export * from "./sandbox/earlier-agents.ts";
 export * from "./sandbox/guest-size.ts";
 export * from "./sandbox/held-names.ts";
 export * from "./sandbox/identity.ts";

@@ -7,7 +7,7 @@
  * the blocks of the tree's log, and an empty one. The last chunks are those of the layer's files.
  *
  * A conversion to format 2 adds its `SavedMetadata` in between: more blocks, another empty block,
- * and the chunks of metadata. Conversions to format 1, also those of 0.4.0, skip that part.
+ * and the chunks of metadata. Conversions to format 1 skip that part.
  */
 import { hash } from "node:crypto";
 import type { LayerState, PackedBuildHooks, PackedOutput } from "../domain/index.ts";

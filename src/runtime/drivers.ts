@@ -177,7 +177,7 @@ async function isNeeded(
 /** Finds QEMU's processes without the program. */
 const QEMU_PROCESSES = { find: findVms };
 
-/** Ends the VMs that an earlier daemon has left in the scratch folder, whatever its driver was. */
+/** Ends the VMs that another daemon has left in the scratch folder, whatever its driver was. */
 export async function endScratchVms(dir: string, clock: Clock): Promise<void> {
   for (const { id } of await findVms([dir])) await endProcess(id, clock);
 }

@@ -88,9 +88,6 @@ function rowKey(key: string): string {
   return sha256(caller).slice(0, CALLER_CHARACTERS) + sha256(key);
 }
 
-/** Earlier releases stored a response under the header alone. */
-const earlierRowKey = (key: string): string => sha256(key.slice(key.lastIndexOf(" ") + 1));
-
 function assertSame(a: string, b: string): void {
   if (a !== b) throw new AppError("idempotency_mismatch");
 }
@@ -110,7 +107,12 @@ function toReplay(row: StoredResponse, bodyHash: string): IdempotencyState {
   );
 }
 
-export function createIdempotencyStore(catalog: Catalog, clock: Clock): IdempotencyStore {
+/** @param toOtherRowKey names a second row in which the response to a request may be stored */
+export function createIdempotencyStore(
+  catalog: Catalog,
+  clock: Clock,
+  toOtherRowKey?: (key: string) => string,
+): IdempotencyStore {
   const table = catalog.table("idempotency");
   const running = new Map<string, Pick<StoredResponse, "body_hash" | "address">>();
   /** When each request began whose beginning could not be stored. */
@@ -127,9 +129,9 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
     throw new AppError("internal", "the idempotency key is not running");
   };
 
-  /** The hash covers the caller, so another caller's row of an earlier release never fits. */
-  const readEarlier = async (key: string, bodyHash: string): Promise<unknown> => {
-    const row = await table.get(earlierRowKey(key));
+  /** The hash covers the caller, so another caller's row never fits. */
+  const readOtherRow = async (key: string, bodyHash: string): Promise<unknown> => {
+    const row = toOtherRowKey && (await table.get(toOtherRowKey(key)));
     return isStoredResponse(row) && row.body_hash === bodyHash ? row : undefined;
   };
 
@@ -142,7 +144,7 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
       running.set(id, { body_hash: bodyHash, ...(address !== undefined && { address }) });
       let isNew = false;
       try {
-        const row = (await table.get(id)) ?? (await readEarlier(key, bodyHash));
+        const row = (await table.get(id)) ?? (await readOtherRow(key, bodyHash));
         if (isReplayable(row)) return toReplay(row, bodyHash);
         isNew = true;
         return { state: "new" };

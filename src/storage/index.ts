@@ -11,7 +11,6 @@ export { PackCache } from "./chunks/cache.ts";
 export { ChunkImages } from "./chunks/images.ts";
 export { FileLayerStates } from "./chunks/layer-states.ts";
 export { PackStore } from "./chunks/pack-store.ts";
-export { adoptSingleFiles } from "./chunks/single-files.ts";
 export { ROW_VERSION, storedVersion, tooNew } from "./codec.ts";
 export { FileContentStore, listContentFolders, type ContentChange } from "./content-store.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";

@@ -38,7 +38,7 @@ async function prepare(io: CliIo, dir: string, config: Config, report: HostRepor
   const { record } = await readGuestAssets(config.guest_dir);
   const transfers = await serveTransfers();
   const daemon = await startTemporaryDaemon(io, { dir, config, reachable: transfers.addresses });
-  const memoryMib = Math.max(MEMORY_MIB, record.min_memory_mib ?? 0);
+  const memoryMib = Math.max(MEMORY_MIB, record.min_memory_mib);
   return { io, daemon, transfers, report, memoryMib };
 }
 

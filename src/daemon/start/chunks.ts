@@ -4,12 +4,13 @@ import {
   type ChunkImageStore,
   type ChunkStoreStatus,
 } from "../../domain/index.ts";
-import { ChunkImages, PackCache, adoptSingleFiles, type PackStore } from "../../storage/index.ts";
+import { ChunkImages, PackCache, type PackStore } from "../../storage/index.ts";
 import { NodeChunkStore, type ChunkStoreDeps } from "../control/chunks/chunk-store.ts";
 import { StartLists, type StartListDeps } from "../control/chunks/start-lists.ts";
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
 import { DiskServer } from "../../runtime/nbd/disk-server.ts";
 import type { DaemonDeps } from "./deps.ts";
+import { adoptSingleFiles } from "../../migrations/files/single-chunks.ts";
 
 export interface OpenedChunkFiles {
   readonly cache: ChunkCache;

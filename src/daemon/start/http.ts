@@ -48,6 +48,7 @@ import type { DaemonDeps } from "./deps.ts";
 import { VOLUME_TARGET } from "../control/mounts/volume-channel.ts";
 import { createRetryIfBehind } from "../control/records/catch-up.ts";
 import type { VolumeServer } from "../control/mounts/volume-server.ts";
+import { toFormerResponseKey } from "../../migrations/files/idempotency-keys.ts";
 
 /** Period in which expired responses to idempotent requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
@@ -124,10 +125,13 @@ export async function openListeners(
     log: log.child({ module: "ui" }),
     signal: closing.signal,
   });
-  const idempotency = shareIdempotencyKeys(createIdempotencyStore(catalog, clock), {
-    transport,
-    members,
-  });
+  const idempotency = shareIdempotencyKeys(
+    createIdempotencyStore(catalog, clock, toFormerResponseKey),
+    {
+      transport,
+      members,
+    },
+  );
   opened.push(core.queues.every("idempotency-keys", SWEEP_MS, () => idempotency.sweep()));
   const app = createApp({
     services,

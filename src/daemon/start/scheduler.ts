@@ -20,7 +20,7 @@ import { LocalStarts, type HostLoad } from "../control/scheduler/local-starts.ts
 import { createReadContents, type ReadContents } from "../control/scheduler/node-contents.ts";
 import { createSchedulerRpc, type SchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
-import { lacksContainers } from "../../runtime/old-guests/index.ts";
+import { withIgnoredOptions } from "../../runtime/old-guests/index.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -109,7 +109,7 @@ export function createScheduling(
     local,
     starts,
     scheduler,
-    lacksContainers,
+    withIgnoredOptions,
   });
   const volumes = createPlacedVolumes({
     records,

@@ -32,7 +32,7 @@ export const WRITER = "writer.json";
 
 export interface DiskLocation {
   readonly dir: string;
-  /** The files that make up the disk while it has no folder, as earlier releases have stored it. */
+  /** The files that make up the disk while it has no folder, such as a volume's imported image. */
   readonly flatFiles: readonly (DiskFile & { readonly isOptional?: boolean })[];
 }
 
@@ -246,7 +246,7 @@ export async function removeUnlisted(location: DiskLocation): Promise<void> {
   const isOwn = (name: string) => /^overlays\/|\.(layer|qcow2|ext4|new)$/.test(name);
   const unlisted = [
     ...names.filter((name) => isOwn(name) && !listed.has(name)).map((name) => join(dir, name)),
-    // A VM of an earlier release knows its files by these names while it uses them.
+    // A VM that was started on flat files knows them by these names while it uses them.
     ...(files.some(isFlatFile) ? [] : flatFiles.map(({ path }) => path).filter(existsSync)),
   ];
   if (unlisted.length === 0) return;

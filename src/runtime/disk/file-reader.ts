@@ -7,8 +7,8 @@ import { CLUSTER, L2_BYTES, L2_ENTRIES } from "./qcow2.ts";
 export interface DiskFile {
   readonly path: string;
   /**
-   * A VM writes to an `overlay`, which is then sealed into a `layer`. Earlier releases have left
-   * `qcow2` and `raw` files. Others may share those, so they become layers only by a copy.
+   * A VM writes to an `overlay`, which is then sealed into a `layer`. The flat files `qcow2` and
+   * `raw` come from imports. Others may share those, so they become layers only by a copy.
    */
   readonly kind: "overlay" | "layer" | "qcow2" | "raw";
 }

@@ -70,7 +70,7 @@ export interface SealOptions {
   readonly signal?: AbortSignal | undefined;
   /** The caller knows that a VM writes to the topmost file, and to no other. */
   readonly isWritten?: boolean;
-  /** Leaves the files of earlier releases, whose conversion needs space for a copy. */
+  /** Leaves flat files, whose conversion needs space for a copy. */
   readonly keepsFlatFiles?: boolean;
 }
 
@@ -139,7 +139,7 @@ export class LayeredDisks {
 
   /**
    * Checks headers, sizes, and the hashes against which the chunks of layers will be verified.
-   * @param options.mayBeCut a VM of an earlier release may have lost its last writes
+   * @param options.mayBeCut flat files may have lost their last writes; only overlays have a `boot`
    * @throws DamagedFile
    */
   check(location: DiskLocation, { mayBeCut = false } = {}): Promise<void> {

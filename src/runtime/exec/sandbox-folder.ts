@@ -24,7 +24,7 @@ export type BackingSnapshot = z.output<typeof backingSchema>;
 const recordSchema = z.object({
   format: z.literal(1),
   sandbox_id: z.string(),
-  /** Name of the executable that started the sandbox. Absent in records of older versions. */
+  /** Name of the executable that started the sandbox. Without it, any may take it over. */
   runtime: z.string().exactOptional(),
   /** Number of the current start: 1 at first, plus one for each rollback. */
   generation: z.number(),

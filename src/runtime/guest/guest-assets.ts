@@ -35,6 +35,7 @@ import {
 } from "./guest-kernel.ts";
 import { adviseOnBusybox, readOsRelease } from "../../system/package-advice.ts";
 import { estimateMinMemoryMib } from "./kernel-memory.ts";
+import { upgradeAssetsRecord } from "../old-guests/index.ts";
 
 /** The guest files of a foreign architecture lie beside those of the host's. */
 const toGuestDir = (guestDir: string, architecture: string): string =>
@@ -51,10 +52,9 @@ const recordSchema = z.object({
   agent_version: z.string(),
   kernel_version: z.string(),
   architecture: z.string(),
-  /** Absent in the files of earlier releases. */
-  min_memory_mib: z.number().optional(),
-  /** The guest can boot with any range of addresses. Absent in the files of earlier releases. */
-  takes_subnet: z.boolean().optional(),
+  min_memory_mib: z.number(),
+  /** The guest can boot with any range of addresses. */
+  takes_subnet: z.boolean(),
   /**
    * Hash of our init script, agent and module list. If it differs, the assets must be installed
    * again.
@@ -124,7 +124,7 @@ export async function readGuestAssets(
   const installCommand = toInstallCommand(guestDir, architecture);
   try {
     const text = await readFile(join(dir, RECORD), "utf8");
-    const record = recordSchema.parse(JSON.parse(text));
+    const record = recordSchema.parse(upgradeAssetsRecord(JSON.parse(text)));
     if (record.architecture !== architecture)
       throw new Error(`they are for ${record.architecture}`);
     for (const name of [KERNEL, INITRAMFS] as const) {

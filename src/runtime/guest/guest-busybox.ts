@@ -1,4 +1,4 @@
-/** Reads the static busybox out of the installed initial root, which every release has put there. */
+/** Reads the static busybox out of the installed initial root. */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { AppError, BUILTIN_IMAGE, isAppError } from "../../domain/index.ts";

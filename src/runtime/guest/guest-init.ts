@@ -54,7 +54,7 @@ export const GUEST_MODULES = [
 /** Lists this kernel's modules of every boot with their dependencies, in load order. */
 export const MODULE_ORDER_FILE = "modules/order";
 
-/** Also runs in the initial roots of earlier releases, which lack that file. */
+/** A replay runs this in whatever initial root is installed, which may lack that file. */
 export const LOAD_MODULES = `modules="${GUEST_MODULES.join(" ")}"
 [ ! -f /${MODULE_ORDER_FILE} ] || read -r modules < /${MODULE_ORDER_FILE}
 for module in $modules; do

@@ -8,7 +8,7 @@ const WORKING_MIB = 32;
 
 interface KernelRecord {
   readonly kernel_version: string;
-  readonly min_memory_mib?: number | undefined;
+  readonly min_memory_mib: number;
 }
 
 /** In whole blocks, as base snapshots need them. */
@@ -18,15 +18,12 @@ export function estimateMinMemoryMib(kernelBytes: number, initramfsBytes: number
   return Math.ceil(mib / MIN_GUEST_MEMORY_MIB) * MIN_GUEST_MEMORY_MIB;
 }
 
-export const getMinMemoryMib = (record: KernelRecord): number =>
-  record.min_memory_mib ?? MIN_GUEST_MEMORY_MIB;
-
 /**
  * A user's guest does not silently get more memory, which no quota or admission would have counted.
  * @throws AppError size_unavailable
  */
 export function assertKernelFits(record: KernelRecord, memoryMib: number): void {
-  const minMib = getMinMemoryMib(record);
+  const minMib = record.min_memory_mib;
   if (Math.max(memoryMib, MIN_GUEST_MEMORY_MIB) >= minMib) return;
   throw new AppError(
     "size_unavailable",
@@ -38,3 +35,5 @@ export function assertKernelFits(record: KernelRecord, memoryMib: number): void 
     },
   );
 }
+
+export const getMinMemoryMib = (record: KernelRecord): number => record.min_memory_mib;

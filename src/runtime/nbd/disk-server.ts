@@ -1,6 +1,6 @@
 /**
  * The daemon's side of the disk server (server.ts): starts it when a VM needs it, adopts the one
- * that an earlier daemon has left, replaces it when it dies or hangs, and fetches what it lacks.
+ * that another daemon has left, replaces it when it dies or hangs, and fetches what it lacks.
  */
 import { spawn } from "node:child_process";
 import { once, setMaxListeners } from "node:events";
@@ -139,7 +139,7 @@ export class DiskServer {
     return { waitingGuests: this.#waiting.size, restarts: this.#restarts, problem };
   }
 
-  /** Takes over the VMs of an earlier daemon, if there are any. */
+  /** Takes over the VMs of another daemon, if there are any. */
   start(): void {
     this.#starts.add();
   }

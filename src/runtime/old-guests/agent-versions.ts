@@ -29,7 +29,7 @@ export const mayHoldPrograms = (version: string): boolean =>
  * an agent of release 0.1.0 has the same number and cannot.
  * @param shipped the version of the agent that `guest install` would install
  */
-const canBootBase = (version: string, shipped: string): boolean =>
+export const canBootBase = (version: string, shipped: string): boolean =>
   version === shipped || WITH_CONTAINERS.includes(version) || WITHOUT_CONTAINERS.includes(version);
 
 /** @throws AppError driver_unsupported */
@@ -40,27 +40,4 @@ export function assertSupportsConnections(sandboxId: string, version: string): v
     `sandbox ${sandboxId} has agent ${version || "of an unknown version"}, which cannot run ` +
       "commands or copy files; make its template again (`tpl redo`) for a newer one",
   );
-}
-
-interface InstalledAssets {
-  readonly versions: { readonly agent_version: string };
-  readonly installCommand: string;
-}
-
-/**
- * Refuses the agents before 1.2, which would never respond to the request to start the command.
- * @throws AppError guest_assets_missing
- */
-export function assertBootable({ installCommand, versions }: InstalledAssets): void {
-  if (!/^1\.[01]\.\d+\+/.test(versions.agent_version)) return;
-  const text = `the guest files are those of an earlier release; run: ${installCommand}`;
-  throw new AppError("guest_assets_missing", text);
-}
-
-/** @throws AppError size_unavailable unless `canBootBase` */
-export function assertBootsBase(assets: InstalledAssets, shipped: string): void {
-  if (canBootBase(assets.versions.agent_version, shipped)) return;
-  const hint = `on that node, run: ${assets.installCommand}`;
-  const what = "the node's guest files are from another release";
-  throw new AppError("size_unavailable", what, { meta: { hint } });
 }

@@ -60,7 +60,7 @@ function awaitResponse(
 }
 
 /** Gives a restored guest the time and entropy. Resolves false unless the agent confirms in time. */
-export async function initializeLegacyGuest(
+export async function initializeWithoutConnection(
   channel: Duplex,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): Promise<boolean> {
@@ -109,7 +109,10 @@ interface LegacyGuest {
  *   users
  * @throws the signal's reason
  */
-export async function syncLegacyGuest(guest: LegacyGuest, timeoutMs: number): Promise<string> {
+export async function syncWithoutConnection(
+  guest: LegacyGuest,
+  timeoutMs: number,
+): Promise<string> {
   const { agentVersion: version, agent, signal } = guest;
   signal.throwIfAborted();
   if (!canSync(version))

@@ -3,7 +3,7 @@ import { open, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { readingFile } from "../../domain/index.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
-import { LEGACY_CPU } from "../vm/folders/earlier-releases.ts";
+import { UNRECORDED_CPU } from "../old-guests/index.ts";
 import type { VmFormat } from "../vm/hypervisor.ts";
 import { VM_FILES } from "./command.ts";
 
@@ -30,6 +30,6 @@ export const QEMU_FORMAT: VmFormat = {
   parseCpu({ extra }) {
     // Both versions begin with the model's name.
     const [name = ""] = (extra["guest_cpu"] ?? extra["cpu_model"] ?? "").split(" ");
-    return name === "" ? LEGACY_CPU : name;
+    return name === "" ? UNRECORDED_CPU : name;
   },
 };

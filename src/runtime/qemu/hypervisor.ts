@@ -56,6 +56,7 @@ import type { TriedQemus, UsableQemu } from "./host/tried-qemus.ts";
 import { findVms } from "./process/vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
 import { withVolumeDrives } from "./drives/volume-drives.ts";
+import { assertTakesSubnet } from "../old-guests/index.ts";
 
 export interface QemuDeps {
   readonly clock: Clock;
@@ -131,10 +132,7 @@ export class QemuHypervisor implements Hypervisor {
       throw new AppError("driver_unavailable", versions.bootProblem);
     assertKernelFits(assets.record, guest.memoryMib);
     const { subnet } = this.#nodeRules;
-    if (subnet !== undefined && assets.record.takes_subnet !== true) {
-      const what = `the node's guest files are too old for guest_subnet; run: ${assets.installCommand}`;
-      throw new AppError("guest_assets_missing", what);
-    }
+    if (subnet !== undefined) assertTakesSubnet(assets);
     const disk = await this.#createDisk(dir, config.disk, config.diskBytes, false);
     const machine = withRoomFor(
       {

@@ -38,9 +38,9 @@ export interface MachineConfig {
   readonly cpus: number;
   /** Name of the CPU model. */
   readonly cpu: string;
-  /** The guest's names for the drives of its volumes. Empty in machines of earlier releases. */
+  /** The guest's names for the drives of its volumes. A machine may have none. */
   readonly volumeDrives: readonly string[];
-  /** The guest reports its free memory to the host. Absent in machines of earlier releases. */
+  /** The guest reports its free memory to the host. */
   readonly hasBalloon?: true;
   /** The range of addresses with which the guest has booted. Absent for the default. */
   readonly subnet?: string;

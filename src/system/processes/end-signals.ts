@@ -19,8 +19,8 @@ export async function hasEndSignal({ pid }: ProcessId): Promise<boolean> {
 }
 
 /**
- * Keeps the VMs from ending until the result is called, or this process stalls or exits. The VMs of
- * earlier releases ignore the signal, as every process does by default.
+ * Keeps the VMs from ending until the result is called, or this process stalls or exits. A VM without
+ * a handler ignores the signal, as every process does by default.
  */
 export function deferEnds(vms: readonly ProcessId[], clock: Clock): () => void {
   let timer: { cancel(): void };

@@ -14,7 +14,7 @@ import {
   packPath,
   type ArtifactRecord,
 } from "../../../src/domain/index.ts";
-import { adoptSingleFiles } from "../../../src/storage/index.ts";
+import { adoptSingleFiles } from "../../../src/migrations/files/single-chunks.ts";
 import { MIB, openChunkNode, randomChunks, range, type ChunkNode } from "../../support/chunks.ts";
 import { damageChunk, listPacks, listStoredChunks, measurePacks } from "../../support/packs.ts";
 import { createManifest } from "../../support/storage.ts";

@@ -3,6 +3,7 @@ import { describe, expect, it, vi } from "vitest";
 import { LIMITS } from "../../../src/domain/index.ts";
 import { createAudit, createIdempotencyStore, openCatalog } from "../../../src/storage/index.ts";
 import { manualClock, memoryDatabase, recordedLog } from "../../support/storage.ts";
+import { toFormerResponseKey } from "../../../src/migrations/files/idempotency-keys.ts";
 
 async function setUp() {
   const clock = manualClock();
@@ -87,7 +88,7 @@ describe("idempotency store", () => {
     const { catalog, clock } = await setUp();
     const row = { body_hash: "h", at: clock.now(), answer: 1 };
     await catalog.table("idempotency").put(hash("sha256", "k"), row);
-    const store = createIdempotencyStore(catalog, clock);
+    const store = createIdempotencyStore(catalog, clock, toFormerResponseKey);
     expect(await store.begin("alice k", "h")).toEqual({ state: "replay", answer: 1 });
     expect(await store.begin("bob k", "other")).toEqual({ state: "new" });
   });

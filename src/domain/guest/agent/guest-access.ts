@@ -75,7 +75,7 @@ export interface GuestAttachment {
   readonly hasStartedMain?: boolean | undefined;
   /** False if the process had no open input when the attachment began. */
   readonly takesInput?: boolean | undefined;
-  /** Of the next byte of output. Undefined if the guest's agent is too old to keep attachments. */
+  /** Of the next byte of output. Undefined if the guest's agent keeps no attachments. */
   readonly position: number | undefined;
   /** The client sends its input from here on. */
   readonly inputTaken: number;
@@ -253,7 +253,7 @@ export interface GuestTrust {
   /** Files that the image's own variables name, whose authorities stay trusted. */
   readonly bundleFiles: readonly string[];
   readonly extraFiles: readonly string[];
-  /** `JAVA_HOME`, and the folders of `PATH`. Guests that an earlier release has started lack them. */
+  /** `JAVA_HOME`, and the folders of `PATH`. Absent means none. */
   readonly javaHomes?: readonly string[];
   readonly programFolders?: readonly string[];
 }
@@ -286,7 +286,7 @@ export interface GuestAccess {
   /**
    * Continues an attachment at a position of its output, also after the process's end.
    * @returns undefined if the guest has never had the key
-   * @throws AppError not_found if it cannot be continued; driver_unsupported for an old agent
+   * @throws AppError not_found if it cannot be continued; driver_unsupported if the agent keeps none
    */
   reattach(key: string, position: number): Promise<GuestAttachment | undefined>;
   /** Returns the main command if `start` has set one. */

@@ -30,7 +30,7 @@ export interface GuestNetworks {
   }[];
   /** Lines for /etc/hosts. */
   readonly hosts: readonly string[];
-  /** Takes the place of `hosts`, except in the guest of an earlier release. */
+  /** Takes the place of `hosts`, if the guest's agent serves names. */
   readonly nameServer?: {
     readonly hosts: readonly string[];
     /** A name means its entries in the first rank that has it. */
@@ -50,7 +50,7 @@ export type MountedFolder = GuestFolder & { readonly subpath?: string | undefine
 /** A message is only valid during the call of its listener. */
 type OnMessage = (message: Uint8Array) => void;
 
-/** The methods throw AppError driver_unsupported for the guest of an earlier release. */
+/** The methods throw AppError driver_unsupported if the guest's agent has no links. */
 export interface GuestLinks {
   /** The driver connects to the switch itself, so that no packet passes the caller's thread. */
   openNetworks(networks: GuestNetworks, to: SwitchAddress): Promise<NetworkLink>;

@@ -12,7 +12,7 @@ import {
   startProcessSchema,
 } from "./process-requests.ts";
 
-/** What release 0.3.0 accepts in `command`. */
+/** What the API promises of `command` in the request of a snapshot. */
 const shortCommandSchema = z.array(z.string().max(65_536)).min(1).max(10_000);
 /** Stands in `command` when `long` has the command. */
 const PLACEHOLDER = ["/the main command is too long for release 0.2.0"];

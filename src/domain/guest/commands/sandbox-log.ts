@@ -17,7 +17,7 @@ export interface LogMark extends LogOrigin {
 export interface LogPart {
   readonly position: number;
   readonly bytes: Uint8Array;
-  /** Logs of earlier releases and of deleted sandboxes have none. */
+  /** Not every log has them. That of a deleted sandbox has none. */
   readonly marks?: readonly LogMark[];
 }
 

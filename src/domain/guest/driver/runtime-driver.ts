@@ -295,7 +295,7 @@ export interface RuntimeDriver {
   verifySnapshot(snapshot: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined>;
   /**
    * Loads a snapshot without running it, if that tells whether the hypervisor can load what another
-   * release has saved. `versions` has the result from then on.
+   * build of it has saved. `versions` has the result from then on.
    * @throws AppError restore_failed, driver_unavailable
    */
   tryLoad?(snapshot: DriverSnapshot): Promise<void>;
@@ -605,8 +605,8 @@ export interface RuntimeDriver {
    */
   resize?(sandboxId: string, guest: GuestSpec): Promise<void>;
   /**
-   * Lists the running sandboxes that need `setNetwork`: their filter has ended, or an earlier
-   * release has started them without the node's rules.
+   * Lists the running sandboxes that need `setNetwork`: their filter has ended, or they were
+   * started without a filter.
    */
   listUnfiltered?(): readonly string[];
   /** True if the driver sends connections to `GuestSpec.redirectedPorts` to the node's proxy. */

@@ -5,7 +5,6 @@
 import { finished } from "node:stream";
 import { errorText } from "../../../domain/index.ts";
 import { TRIAL_MARK } from "../../guest/guest-init.ts";
-import { getMinMemoryMib } from "../../guest/kernel-memory.ts";
 import { awaitProcessTime } from "../../vm/guests/boot-progress.ts";
 import { quoteConsole, readConsole } from "../../vm/guests/console.ts";
 import { kernelCommandLine, machineArguments, verboseParameters } from "../command.ts";
@@ -57,7 +56,7 @@ function findBootProblem(
   const parameters = [...verboseParameters(type), "templatecenter.trial"];
   const args = [
     ...machineArguments(type, "kvm", cpu),
-    ...["-m", `${getMinMemoryMib(assets.record)}M`],
+    ...["-m", `${assets.record.min_memory_mib}M`],
     ...["-kernel", assets.kernel, "-initrd", assets.initramfs],
     ...["-append", kernelCommandLine(type, "kvm", undefined, ...parameters)],
   ];

@@ -11,16 +11,16 @@ import {
   type DiskLocation,
 } from "../../disk/disk-folder.ts";
 import { isMemoryPackName, MEMORY_FILES } from "../../memory/saved-memory.ts";
-import { OWN_ORIGIN } from "./earlier-releases.ts";
 import {
   DISK_FOLDER,
-  FLAT_DISK,
+  OWN_ORIGIN,
   MOVED_MEMORY,
   SHARED_MEMORY,
   backingFile,
   PAUSED,
   vmDisk,
 } from "./vm-folder.ts";
+import { FLAT_BACKING_DISK } from "../../old-guests/index.ts";
 
 const BLOCK_BYTES = 512;
 const BACKING_PREFIX = backingFile("");
@@ -89,7 +89,7 @@ export async function measureFolder(
 ): Promise<DiskSize> {
   const files = await listFiles(vmDir);
   const inherited = [
-    backingFile(FLAT_DISK),
+    FLAT_BACKING_DISK,
     ...tryReadDisk(vmDisk(vmDir)).flatMap(({ name, isInherited }) =>
       isInherited === true ? join(DISK_FOLDER, name) : [],
     ),

@@ -9,7 +9,6 @@ import {
   type DriverSandbox,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { LEGACY_MARKS } from "./earlier-releases.ts";
 
 /** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
 export const POOL_FOLDER = ".waiting";
@@ -87,20 +86,28 @@ export const lostRecordError = async (sandboxId: string, dir: string, recordFile
 /** Contains the name of the driver that started the sandbox. */
 export const DRIVER_FILE = "driver";
 
+/** Without `DRIVER_FILE`, the first of these files that exists names the driver. */
+const DRIVER_MARKS: readonly (readonly [name: string, driver: RuntimeDriver["name"]])[] = [
+  ["vm.json", "qemu"],
+  ["disk.qcow2", "qemu"],
+  ["instance", "exec"],
+  ["sandbox.json", "rootfs"],
+];
+
 /** Not flushed, because that would slow down every start. `findDriver` copes with a lost file. */
 export const markSandboxFolder = (dir: string, driver: RuntimeDriver["name"]): Promise<void> =>
   writeFile(join(dir, DRIVER_FILE), `${driver}\n`, { mode: 0o600 });
 
 /**
- * Returns the name of the driver that started the sandbox in `dir`, which may be a driver of a
- * later release. Undefined when nothing shows it.
+ * Returns the name of the driver that started the sandbox in `dir`, which may be a driver that this
+ * daemon does not know. Undefined when nothing shows it.
  * @throws Error when the folder cannot be read
  */
 export async function findDriver(dir: string): Promise<string | undefined> {
   const names = await namesIn(dir);
   const text = await readFile(join(dir, DRIVER_FILE), "utf8").catch(() => "");
   const written = /^([a-z][a-z0-9-]*)\n$/.exec(text)?.[1];
-  return written ?? LEGACY_MARKS.find(([mark]) => names.includes(mark))?.[1];
+  return written ?? DRIVER_MARKS.find(([mark]) => names.includes(mark))?.[1];
 }
 
 /** Whether the folder certainly is no sandbox of any driver, so that it may be removed. */

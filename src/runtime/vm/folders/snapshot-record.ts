@@ -12,7 +12,6 @@ import {
   readSavedMemory,
 } from "../../memory/saved-memory.ts";
 import { assertSizes, readRecord, rootfsFrom, type ExpectedFile } from "./data-paths.ts";
-import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
 import { listSavedDisks } from "./saved-volumes.ts";
 import {
   completeFolder,
@@ -21,20 +20,26 @@ import {
   publishFolder,
   SNAPSHOT_RECORD,
 } from "./snapshot-folders.ts";
-import { DISK_FOLDER, FLAT_DISK, PAUSED, snapshotDisk } from "./vm-folder.ts";
+import { DISK_FOLDER, PAUSED, snapshotDisk } from "./vm-folder.ts";
 import type { Hypervisor, SnapshotRecord, VmFormat } from "../hypervisor.ts";
+import {
+  FLAT_SNAPSHOT_FORMATS,
+  listFlatSnapshotFiles,
+  upgradeSnapshotRecord,
+} from "../../old-guests/index.ts";
+
+const FORMAT = 3;
 
 const recordSchema = z.object({
-  /** 3 with a layered disk. With a flat disk: 2 with a memory layer, 1 with one full file. */
-  format: z.literal([1, 2, 3]),
+  format: z.literal([FORMAT, ...FLAT_SNAPSHOT_FORMATS]),
   /** Digest of the full memory below the memory layer. */
   memory_base: z.string().exactOptional(),
   memory_mib: z.number(),
   cpus: z.number(),
-  cpu: storedCpuSchema,
+  cpu: z.string(),
   /** Size of the disk as the guest sees it. */
   disk_bytes: z.number(),
-  volume_drives: storedDrivesSchema,
+  volume_drives: z.array(z.string()),
   volume_bytes: z.array(z.number()).exactOptional(),
   balloon: z.literal(true).exactOptional(),
   subnet: guestSubnetSchema.exactOptional(),
@@ -46,8 +51,7 @@ const recordSchema = z.object({
   sizes: z.record(z.string(), z.number()),
 });
 
-/** Records of 0.4.0 and 0.5.0 may list these names among their sizes, although no such file exists. */
-const MARKS = ["volumes-need-release-0.4.0", "guest-subnet-needs-release-0.4.0"];
+const storedSchema = z.preprocess(upgradeSnapshotRecord, recordSchema);
 
 type Stored = z.infer<typeof recordSchema>;
 type Owner = Pick<Hypervisor, "format" | "layeredDisks">;
@@ -95,7 +99,7 @@ export async function completeSnapshot(
         bytes += found.blocks * 512;
     }
     return {
-      format: 3,
+      format: FORMAT,
       ...(volumeBytes && { volume_bytes: [...volumeBytes] }),
       ...(layer && { memory_base: layer.fullDigest }),
       memory_mib: machine.memoryMib,
@@ -167,26 +171,21 @@ export async function readCompleteSnapshot(
 }
 
 const parse = async (dir: string, mayBlock?: boolean) => {
-  const record = await readRecord(join(dir, SNAPSHOT_RECORD), recordSchema, mayBlock);
+  const record = await readRecord(join(dir, SNAPSHOT_RECORD), storedSchema, mayBlock);
   return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 };
 
-function listExpected(
-  { stateFiles }: VmFormat,
-  dir: string,
-  { format, sizes, volume_bytes }: Stored,
-): ExpectedFile[] {
-  const names =
-    format === 1
-      ? [...stateFiles, FLAT_DISK]
-      : Object.keys(sizes).filter((name) => !MARKS.includes(name));
-  const disk =
-    format === 3
-      ? [...readDisk(snapshotDisk(dir)).files, ...listVolumeFiles(dir, volume_bytes)]
-      : [];
+function listExpected({ stateFiles }: VmFormat, dir: string, record: Stored): ExpectedFile[] {
+  const toExpected = (name: string) => ({ path: join(dir, name), bytes: record.sizes[name] });
+  const flatFiles = listFlatSnapshotFiles(record, stateFiles);
+  if (flatFiles !== undefined) return flatFiles.map(toExpected);
+  const disks = [
+    ...readDisk(snapshotDisk(dir)).files,
+    ...listVolumeFiles(dir, record.volume_bytes),
+  ];
   return [
-    ...names.map((name) => ({ path: join(dir, name), bytes: sizes[name] })),
-    ...disk.flatMap(({ path, bytes }) => (bytes === undefined ? [] : { path, bytes })),
+    ...Object.keys(record.sizes).map(toExpected),
+    ...disks.flatMap(({ path, bytes }) => (bytes === undefined ? [] : { path, bytes })),
   ];
 }
 

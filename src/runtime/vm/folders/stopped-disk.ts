@@ -8,7 +8,6 @@ import type { Hypervisor } from "../hypervisor.ts";
 import { bootMark } from "../../../system/processes/process-id.ts";
 import { BASES_FOLDER, foldersIn } from "./sandbox-folders.ts";
 import {
-  FLAT_DISK,
   backingFile,
   findSandboxDisk,
   findVmProcesses,
@@ -16,6 +15,7 @@ import {
   requireVmRecord,
   type VmRecord,
 } from "./vm-folder.ts";
+import { FLAT_BACKING_DISK } from "../../old-guests/index.ts";
 
 export interface StoppedDisk {
   readonly record: VmRecord;
@@ -72,7 +72,7 @@ export async function removeEndedMemory(
   vmDir: string,
 ): Promise<boolean> {
   const names = (await readdir(vmDir).catch(noneIfMissing)).filter(
-    (name) => name.startsWith(backingFile("")) && name !== backingFile(FLAT_DISK),
+    (name) => name.startsWith(backingFile("")) && name !== FLAT_BACKING_DISK,
   );
   if (names.length === 0) return false;
   const basesDir = join(dirname(vmDir), BASES_FOLDER);

@@ -2,7 +2,7 @@
  * The folder of a sandbox's VM: the record with which another daemon can adopt the VM, links to the
  * backing snapshot's files, and the state of a paused sandbox.
  */
-import { readdir, rename, rm } from "node:fs/promises";
+import { readdir, rename, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
 import {
@@ -22,10 +22,10 @@ import {
   type ProcessId,
 } from "../../../system/processes/process-id.ts";
 import { readRecord, rootfsFrom } from "./data-paths.ts";
-import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
 import { DRIVER_FILE, exists, lostRecordError } from "./sandbox-folders.ts";
 import { removeFrozenMarks } from "./frozen-mark.ts";
 import { guestSizeSchema, versionsSchema, flush } from "./snapshot-folders.ts";
+import { toFlatSnapshotDisk, toFlatVmDisk, upgradeVmOrigin } from "../../old-guests/index.ts";
 
 export const VM_RECORD = "vm.json";
 /**
@@ -45,26 +45,27 @@ export const UNFLUSHED_VOLUMES = "unflushed-volumes";
 export const SHARED_MEMORY = "shared-memory";
 /** Marks a VM that a move has resumed. Nobody has asked for the save of its memory. */
 export const MOVED_MEMORY = "moved-memory";
+/** Marks a VM that was started from the sandbox's own state, or from that of a forked sandbox. */
+export const OWN_ORIGIN = "own-origin";
+
+/** With this mark, the state from which the VM started counts toward the sandbox's size. */
+export const markOwnOrigin = (vmDir: string): Promise<void> =>
+  writeFile(join(vmDir, OWN_ORIGIN), "", { mode: 0o600 });
 
 /** The name under which a file of the backing snapshot is linked into a VM's folder. */
 export const backingFile = (name: string): string => `origin-${name}`;
 export const DISK_FOLDER = "disk";
-/** The one file of a snapshot's disk in bundles, backups and earlier releases. */
+/** The one file of a snapshot's disk in bundles and backups. */
 export const FLAT_DISK = "disk.qcow2";
 
 export const snapshotDisk = (dir: string): DiskLocation => ({
   dir: join(dir, DISK_FOLDER),
-  flatFiles: [{ path: join(dir, FLAT_DISK), kind: "qcow2" }],
+  flatFiles: toFlatSnapshotDisk(dir),
 });
 
 export const vmDisk = (dir: string): DiskLocation => ({
   dir: join(dir, DISK_FOLDER),
-  flatFiles: [
-    // Left by a VM that ended during a snapshot.
-    { path: join(dir, "layer.qcow2"), kind: "qcow2", isOptional: true },
-    { path: join(dir, FLAT_DISK), kind: "qcow2" },
-    { path: join(dir, backingFile(FLAT_DISK)), kind: "qcow2" },
-  ],
+  flatFiles: toFlatVmDisk(dir),
 });
 
 /** Finds the disk of a sandbox in any state. */
@@ -100,18 +101,21 @@ const recordSchema = z.object({
       )
       .exactOptional(),
   }),
-  origin: z.object({
-    memoryMib: z.number(),
-    cpus: z.number(),
-    cpu: storedCpuSchema,
-    volumeDrives: storedDrivesSchema,
-    hasBalloon: z.literal(true).exactOptional(),
-    subnet: guestSubnetSchema.exactOptional(),
-    online: guestSizeSchema.exactOptional(),
-    diskBytes: z.number(),
-    rootfsPath: z.string(),
-    versions: versionsSchema,
-  }),
+  origin: z.preprocess(
+    upgradeVmOrigin,
+    z.object({
+      memoryMib: z.number(),
+      cpus: z.number(),
+      cpu: z.string(),
+      volumeDrives: z.array(z.string()),
+      hasBalloon: z.literal(true).exactOptional(),
+      subnet: guestSubnetSchema.exactOptional(),
+      online: guestSizeSchema.exactOptional(),
+      diskBytes: z.number(),
+      rootfsPath: z.string(),
+      versions: versionsSchema,
+    }),
+  ),
 });
 
 /** Describes the snapshot that a sandbox was started from. The sandbox's own snapshots need it. */
@@ -149,7 +153,7 @@ export async function flushVmRecord(dir: string): Promise<void> {
   // Together, so that the file system commits its journal once.
   await Promise.all([
     ...[VM_RECORD, ".", ".."].map((name) => flush(join(dir, name))),
-    // Folders of 0.1.0 lack it.
+    // A power cut may have taken it: see `markSandboxFolder`.
     flush(join(dir, DRIVER_FILE)).catch(noneIfMissing),
   ]);
 }

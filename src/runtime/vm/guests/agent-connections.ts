@@ -1,5 +1,5 @@
 /**
- * The connections to the agents of running sandboxes. Those of sandboxes that an earlier daemon has
+ * The connections to the agents of running sandboxes. Those of sandboxes that another daemon has
  * started are made when they are needed.
  */
 import type { Duplex } from "node:stream";

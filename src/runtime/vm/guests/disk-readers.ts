@@ -19,7 +19,6 @@ import {
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { awaitAgent, startGuest } from "../../agent/guest-start.ts";
-import { getMinMemoryMib } from "../../guest/kernel-memory.ts";
 import { resetFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk } from "../folders/stopped-disk.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
@@ -197,7 +196,7 @@ export class DiskReaders {
     const { rootfsPath, diskBytes } = disk.record.origin;
     const launcher = await hypervisor.launcher();
     const assets = await hypervisor.assets();
-    const guest = { ...READER, memoryMib: getMinMemoryMib(assets.record) };
+    const guest = { ...READER, memoryMib: assets.record.min_memory_mib };
     const config = {
       templateId: disk.record.sandbox.templateId,
       guest,

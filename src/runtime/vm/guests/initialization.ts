@@ -11,7 +11,7 @@ import { AgentConnection, type GuestIdentity } from "../../agent/agent-connectio
 import { REQUEST, encode } from "../../agent/frames.ts";
 import { createIdentity, createReseed } from "../../agent/identity.ts";
 import type { OwnVm } from "../hypervisor.ts";
-import { initializeLegacyGuest, supportsConnections } from "../../old-guests/index.ts";
+import { initializeWithoutConnection, supportsConnections } from "../../old-guests/index.ts";
 
 /**
  * An agent may take seconds among many new guests. The restore does not wait for it, and
@@ -64,7 +64,7 @@ export function initializeGuest(
 ): Initialization {
   vm.assignTo(sandboxId);
   if (!supportsConnections(agentVersion))
-    return { confirmed: initializeLegacyGuest(vm.process.agent, deps) };
+    return { confirmed: initializeWithoutConnection(vm.process.agent, deps) };
   const own = createIdentity(sandboxId, vm.subnet, deps, guest.options);
   const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
   return toInitialization(connectGuest(vm, deps, { identity, parked }), guest, deps.clock);

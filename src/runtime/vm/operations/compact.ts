@@ -172,7 +172,7 @@ class Compaction {
     return false;
   }
 
-  /** A disk that an earlier release has left stays as it is until it is used. */
+  /** A flat disk stays as it is until it is used. */
   async #find() {
     const location = await this.#target.find();
     if (location === undefined) return undefined;
@@ -208,10 +208,10 @@ class Compaction {
         await live?.vm.drives.settle(disk);
       }
       // The raw file of a volume keeps its space, whatever the layers above it replace. While it is
-      // the topmost file, a VM of an earlier release may be writing to it.
+      // the topmost file, a VM may be writing to it.
       const bytes = measureFiles(files.slice(1).filter(({ kind }) => kind === "raw"));
       if (isWritten || bytes === 0 || bytes > this.#space.maxBytes) return;
-      const what = "the conversion of an earlier release's file";
+      const what = "the conversion of a volume's image into a layer";
       await this.#space.run(what, bytes, () => disks.seal(disk, { signal })).catch(ignoreRefusal);
     });
   }

@@ -159,7 +159,7 @@ export const exportRunning = (
     return { files, versions: origin.versions, rootfsDigest: findRootfsDigest(origin.rootfsPath) };
   });
 
-/** The caller holds the sandbox's lock. The files of an earlier release travel as they are. */
+/** The caller holds the sandbox's lock. A flat disk travels as it is. */
 export const exportResting = (
   vms: Supervisor,
   id: string,

@@ -10,12 +10,12 @@ import {
   findConcurrency,
 } from "../../../domain/index.ts";
 import { usableCores } from "../../../system/processes/own-limits.ts";
-import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { listWrittenVolumes, refuseVolumes } from "../guests/volumes.ts";
 import { snapshotLive } from "../snapshots/live-snapshot.ts";
+import { markOwnOrigin } from "../folders/vm-folder.ts";
 
 type Fork = RuntimeDriver["fork"];
 type Copy = Parameters<Fork>[0]["copies"][number];

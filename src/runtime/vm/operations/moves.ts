@@ -19,7 +19,6 @@ import { createDiskFolder } from "../../disk/disk-folder.ts";
 import { isLayerName, parseLayers } from "../../disk/disk-transfer.ts";
 import { readSavedMemory } from "../../memory/saved-memory.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
-import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists, markSandboxFolder, namesIn } from "../folders/sandbox-folders.ts";
 import { flush } from "../folders/snapshot-folders.ts";
 import {
@@ -34,6 +33,7 @@ import {
   writeVmRecord,
   requireVmRecord,
   toSnapshotRecord,
+  markOwnOrigin,
 } from "../folders/vm-folder.ts";
 import type { Hypervisor, VmDeps } from "../hypervisor.ts";
 import { tryLoad } from "../starts/trial-load.ts";

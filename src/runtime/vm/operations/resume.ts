@@ -7,7 +7,6 @@ import { join } from "node:path";
 import { noneIfMissing, type DriverSandbox, type GuestSpec } from "../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
-import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
 import { checkSandboxDisk } from "../folders/stopped-disk.ts";
 import {
@@ -21,6 +20,7 @@ import {
   SHARED_MEMORY,
   type SwapFolders,
   type VmRecord,
+  markOwnOrigin,
 } from "../folders/vm-folder.ts";
 import type { Initialization } from "../guests/initialization.ts";
 import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";

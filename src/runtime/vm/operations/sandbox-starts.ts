@@ -16,11 +16,10 @@ import {
 } from "../../../domain/index.ts";
 import { PathInUse } from "../../agent/guest-volumes.ts";
 import { hasOwnCommand } from "../../agent/mount-gate.ts";
-import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { BASES_FOLDER, POOL_FOLDER, alreadyExists } from "../folders/sandbox-folders.ts";
 import { listSavedDisks, planVolumeRestore } from "../folders/saved-volumes.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
-import { writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
+import { writeVmRecord, flushVmFolder, markOwnOrigin } from "../folders/vm-folder.ts";
 import { DEFAULT_DRIVES } from "../guests/drive-count.ts";
 import { maxSize, onlineSize } from "../guests/machine-size.ts";
 import { assertDrives, repairVolumes } from "../guests/volumes.ts";

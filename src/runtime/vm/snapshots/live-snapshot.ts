@@ -20,7 +20,7 @@ import { publishSnapshot } from "../folders/snapshot-record.ts";
 import {
   recordsRunningVersions,
   supportsConnections,
-  syncLegacyGuest,
+  syncWithoutConnection,
 } from "../../old-guests/index.ts";
 
 /**
@@ -188,7 +188,7 @@ export async function flushGuest(live: LiveSandbox, agentVersion: string): Promi
   const began = clock.monotonic();
   const unsynced = supportsConnections(agentVersion)
     ? await syncGuest(live)
-    : await syncLegacyGuest({ ...live, agentVersion }, SYNC_TIMEOUT_MS);
+    : await syncWithoutConnection({ ...live, agentVersion }, SYNC_TIMEOUT_MS);
   const took = Math.round(clock.monotonic() - began);
   onStep(unsynced === "" ? `the guest flushed its filesystems in ${took} ms` : unsynced);
   return unsynced;

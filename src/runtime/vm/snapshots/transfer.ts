@@ -121,7 +121,7 @@ const describe = async ({
 });
 
 /**
- * Exports the memory and the disk as one file each, which every release and cluster can use.
+ * Exports the memory and the disk as one file each, which need nothing else of this cluster.
  * @throws AppError snapshot_not_found when the snapshot is incomplete; snapshot_failed
  */
 export async function exportFiles(

@@ -22,7 +22,7 @@ const toKey = (slot: number): string => `volume_bytes_${slot}`;
 const toFlatName = (slot: number): string => `${savedVolumeName(slot)}.qcow2`;
 const toPrefix = (slot: number): string => `${savedVolumeName(slot)}/`;
 
-/** 0.3.0 refuses a description with these keys, rather than restoring a guest without its volumes. */
+/** The keys under which a snapshot's description has the sizes of its volumes. */
 export const VOLUME_KEYS = Array.from({ length: MAX_SANDBOX_VOLUMES }, (_, slot) => toKey(slot));
 
 export const describeVolumes = ({ volumeBytes = [] }: WithVolumes): Description =>

@@ -33,7 +33,7 @@ import {
 import { toSealedPart } from "../../disk/layered-disks.ts";
 import { agentVersion } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
-import { assertKernelFits, getMinMemoryMib } from "../../guest/kernel-memory.ts";
+import { assertKernelFits } from "../../guest/kernel-memory.ts";
 import { MEMORY_FILES } from "../../memory/saved-memory.ts";
 import { findProblem } from "../folders/data-paths.ts";
 import { exists, foldersIn } from "../folders/sandbox-folders.ts";
@@ -97,7 +97,7 @@ export function findTemplateClass(guest: GuestSpec): SizeClass | undefined {
 
 /** Raises the memory of a class that is too small for the node's kernel. */
 function fitKernel(sizeClass: SizeClass, { record }: GuestAssets): SizeClass {
-  return { ...sizeClass, bootMib: Math.max(sizeClass.bootMib, getMinMemoryMib(record)) };
+  return { ...sizeClass, bootMib: Math.max(sizeClass.bootMib, record.min_memory_mib) };
 }
 
 /** A base to which nothing links is kept for this long, because another costs a boot. */

@@ -17,7 +17,7 @@ interface BootingGuest {
 interface BootWrites {
   /** The guest that boots, if any. Its memory is saved, and takes space where it was written. */
   readonly boots?: BootingGuest;
-  /** Its layers are linked. Only the files of an earlier release are copied. */
+  /** Its layers are linked. Only flat files are copied. */
   readonly disk?: DiskLocation | undefined;
 }
 
@@ -41,7 +41,7 @@ export async function withBootSpace<T>(
     if (!isAppError(error, "disk_space_low")) throw error;
     const why = boots
       ? "the memory of a guest that must boot first"
-      : "the copy of an earlier release's disk";
+      : "the conversion of a disk into layers";
     const hint = `the space is for ${why}; \`templatecenter storage\` names what could be deleted`;
     throw new AppError(error.code, error.message, { meta: { hint, ...error.meta } });
   });

@@ -1,11 +1,5 @@
 import { expect, it } from "vitest";
-import {
-  toGuestSpec,
-  withContainerSize,
-  withIgnoredOptions,
-  withResize,
-} from "../../../../src/domain/index.ts";
-import { aSandbox } from "../../../support/fake-http-service.ts";
+import { toGuestSpec, withContainerSize, withResize } from "../../../../src/domain/index.ts";
 
 const MIB = 2 ** 20;
 const listNodes = () => [{ memory_bytes: 4_000 * MIB }, { memory_bytes: 8_000 * MIB + 1 }];
@@ -36,11 +30,4 @@ it("a new limit enlarges the guest, never shrinks it, and needs a container", ()
   expect([32, 1_024].map((mib) => toGuestSpec(resize(mib)).memoryMib)).toEqual([512, 1_120]);
   expect(resize(32).guest).toEqual({ container: { init: true, memory_bytes: 32 * MIB } });
   expect(() => withResize({}, { container: {} }, 512)).toThrow("without guest.container");
-});
-
-it("a start warns about the options that an earlier agent ignores", () => {
-  const warn = (guest: object) =>
-    withIgnoredOptions(aSandbox(), { template_id: "box", guest }).warning;
-  expect(warn({ container: {} })).toMatch(/count as local.*guest install/);
-  expect(warn({ log_bytes: MIB, hostname: "box" })).toBeUndefined();
 });

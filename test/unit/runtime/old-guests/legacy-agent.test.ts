@@ -2,7 +2,7 @@ import { Duplex } from "node:stream";
 import { describe, expect, test } from "vitest";
 import {
   restoreMessage,
-  syncLegacyGuest,
+  syncWithoutConnection,
   syncMessage,
 } from "../../../../src/runtime/old-guests/legacy-agent.ts";
 import { agentVersion } from "../../../../src/runtime/guest/guest-agent.ts";
@@ -40,7 +40,8 @@ function guest(says: (message: Buffer) => readonly (Buffer | string)[], port = "
   const about = { vm, agentVersion: agentVersion(), agent, random, signal };
   return about;
 }
-const sync = (on: Parameters<typeof syncLegacyGuest>[0]) => syncLegacyGuest(on, SYNC_TIMEOUT_MS);
+const sync = (on: Parameters<typeof syncWithoutConnection>[0]) =>
+  syncWithoutConnection(on, SYNC_TIMEOUT_MS);
 const answer = (message: Buffer) => message.subarray(16, 20);
 
 describe("asking a guest to flush", () => {

@@ -2,8 +2,9 @@
 import {
   toSandboxInfo,
   withContainerSize,
-  withIgnoredOptions,
   type SandboxService,
+  type RunSandboxRequest,
+  type SandboxInfo,
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { LocalSandboxService } from "../../lifecycle/sandbox-service.ts";
@@ -21,11 +22,16 @@ interface PlacedDeps extends NodeDeps<"records" | "nodes"> {
   readonly starts: Pick<LocalStarts, "onMonitoredStart">;
   readonly moves: Pick<Moves, "moveSandbox">;
   readonly durability: Pick<Durability, "absentDeletions" | "lostSandboxes">;
-  readonly lacksContainers: (version: string) => boolean;
+  /** Warns of the options that an agent of that version ignores. */
+  readonly withIgnoredOptions: (
+    sandbox: SandboxInfo,
+    request: RunSandboxRequest,
+    agentVersion: string,
+  ) => SandboxInfo;
 }
 
 export function createPlacedSandboxes(deps: PlacedDeps): SandboxService {
-  const { nodes, local, scheduler, admitted, starts, moves, durability, lacksContainers } = deps;
+  const { nodes, local, scheduler, admitted, starts, moves, durability, withIgnoredOptions } = deps;
   const { absentDeletions } = durability;
   return {
     ...local,
@@ -46,9 +52,9 @@ export function createPlacedSandboxes(deps: PlacedDeps): SandboxService {
       );
       const started = await scheduler.run(sized, context, { ...options, preferredNode });
       const node = nodes.get(started.node_id);
-      return node && lacksContainers(node.agent_version)
-        ? withIgnoredOptions(started, request)
-        : started;
+      return node === undefined
+        ? started
+        : withIgnoredOptions(started, request, node.agent_version);
     },
     fork: (...input) => admitted.admit("sandboxes", () => local.fork(...input)),
     move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),

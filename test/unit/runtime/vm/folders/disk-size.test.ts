@@ -5,8 +5,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createDiskFolder, listLayers } from "../../../../../src/runtime/disk/disk-folder.ts";
 import { measureFolder } from "../../../../../src/runtime/vm/folders/disk-size.ts";
-import { markOwnOrigin } from "../../../../../src/runtime/vm/folders/earlier-releases.ts";
-import { vmDisk } from "../../../../../src/runtime/vm/folders/vm-folder.ts";
+import { vmDisk, markOwnOrigin } from "../../../../../src/runtime/vm/folders/vm-folder.ts";
 import { createDisks } from "../../../../support/disks.ts";
 
 const MIB = 1024 ** 2;

@@ -1,4 +1,7 @@
-/** Moves the cache of 0.3.0, which has one file for each chunk, into packs. */
+/**
+ * Moves the cache of 0.3.0, which has one file for each chunk, into packs. That copies the whole
+ * cache, so it is not in the list: it runs beside the daemon, which fetches what has not moved yet.
+ */
 import { hash } from "node:crypto";
 import { readFile, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
