@@ -8,12 +8,11 @@ import { decodeText, findConcurrency } from "../domain/core.ts";
 import { usableCores } from "../system/processes/own-limits.ts";
 import { CUBE_NAME } from "./cubemastercli/arguments.ts";
 import type { CliIo } from "../client/api/io.ts";
-import { formatError } from "./kit/error-text.ts";
+import { formatError, unexpectedText } from "./kit/error-text.ts";
 import { catchSignals, openTerminal } from "./kit/terminal.ts";
 import { registerLocal } from "./host/local.ts";
 import { runCli } from "./run.ts";
 import { plain } from "../client/api/plain-text.ts";
-import { unexpectedText } from "./kit/unexpected.ts";
 import { realClock } from "../system/clock.ts";
 import { realRandom } from "../system/random.ts";
 

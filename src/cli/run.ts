@@ -17,13 +17,12 @@ import { keepNamedOptions } from "./program/named-options.ts";
 import { COMPLETE } from "./kit/completion.ts";
 import { createContext } from "./kit/context.ts";
 import { Interrupted } from "../client/api/job-follow.ts";
-import { formatError } from "./kit/error-text.ts";
+import { formatError, unexpectedText } from "./kit/error-text.ts";
 import { addExamples } from "./kit/examples.ts";
 import { expandIdArguments, expandImageArguments } from "./kit/object-arguments.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "../client/api/io.ts";
 import { plain } from "../client/api/plain-text.ts";
-import { unexpectedText } from "./kit/unexpected.ts";
 import { requireLinuxForHostCommands } from "./host/linux-only.ts";
 
 const EXIT_FAILED = 1;

@@ -28,7 +28,7 @@ export * from "./base/host-limits.ts";
 export * from "./base/keyed-lock.ts";
 export * from "./base/limits.ts";
 export * from "./base/request-rules.ts";
-export * from "./base/missing-file.ts";
+export * from "./base/file-errors.ts";
 export * from "./base/nearest.ts";
 export * from "./base/recent-values.ts";
 export * from "./image/builtin-image.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { describeConfig, loadConfig } from "../../src/daemon/host/config.ts";
 import { findProxy, readProxies } from "../../src/system/outgoing/proxies.ts";
-import { checkAuthorities } from "../../src/daemon/start/ca-check.ts";
+import { checkAuthorities } from "../../src/daemon/start/outgoing-check.ts";
 import { checkProxies } from "../../src/daemon/start/proxy-check.ts";
 import { diagnose, errorText, type Services } from "../../src/domain/index.ts";
 import { startCompanyProxy } from "../support/company-proxy.ts";

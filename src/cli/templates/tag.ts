@@ -6,8 +6,7 @@ import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { ownerLines } from "../kit/owner-text.ts";
 import { json, lines, table } from "../kit/table.ts";
-import { registerDurable } from "./durable.ts";
-import { registerSleepAfter } from "./sleep.ts";
+import { registerDurable, registerSleepAfter } from "./sandbox-defaults.ts";
 import { listAll } from "../../client/api/pages.ts";
 import type { Client } from "../../client/api/client.ts";
 

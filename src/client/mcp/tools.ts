@@ -6,8 +6,7 @@ import { MAX_OUTPUT_BYTES } from "./bounded-output.ts";
 import { MAX_READ_BYTES } from "./files.ts";
 import { type Offer, mayWrite } from "./offer.ts";
 import type { McpSession } from "./session.ts";
-import { type ToolCall, runToolCall } from "./tool-call.ts";
-import { withPlainIssues } from "./tool-errors.ts";
+import { type ToolCall, runToolCall, withPlainIssues } from "./tool-call.ts";
 
 const MAX_LISTED = 200;
 const MAX_WAIT_S = 3_600;

@@ -11,13 +11,20 @@ import { ImageOrigins } from "../control/artifacts/image-origins.ts";
 import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../../images/rootfs-builder.ts";
 import { createImageSource } from "../../images/source/source.ts";
-import { createConversions } from "./conversions.ts";
 import { sourceOptions } from "./secrets.ts";
 import type { BaseState } from "./state.ts";
 import { type Uploads, projectUploadName } from "../control/builds/uploads.ts";
 import type { WorkQueue } from "../../system/work/work-queue.ts";
 import type { BuildDeps } from "../control/templates/job-run.ts";
 import { ImageSupply } from "../control/artifacts/image-supply.ts";
+import { FileLayerStates } from "../../storage/index.ts";
+import { startFollowingStates } from "../control/artifacts/layers/follow-states.ts";
+import { LayerExchange } from "../control/artifacts/layers/layer-exchange.ts";
+import { RunningConversions } from "../control/artifacts/layers/running-conversions.ts";
+import {
+  PackedConversions,
+  type PackedConversionDeps,
+} from "../control/artifacts/packed-conversions.ts";
 
 type SourceDeps = Pick<BuildDeps, "source" | "scratchDir" | "dropScratch" | "planInjection">;
 
@@ -55,6 +62,46 @@ export async function openImages(state: BaseState, uploads: Uploads): Promise<Im
     planInjection: (request) =>
       readInjectionPlan(request, { caFile: config.ca_file, envdPath: config.envd_path }),
   });
+}
+
+/** Undefined on a host without a chunk store. Call it before chunks are first collected. */
+function createConversions(
+  state: BaseState,
+  { packed: builder }: RootfsBuilder,
+  reserveSpace: PackedConversionDeps["reserveSpace"],
+) {
+  const { clock, nodeId, queues, catalog, records, store, transport, members, isUp } = state;
+  const log = state.log.child({ module: "layers" });
+  const { packed } = store;
+  if (packed === undefined || builder === undefined) return undefined;
+  const states = new FileLayerStates({ clock, store, packed });
+  const running = new RunningConversions(clock);
+  const exchange = new LayerExchange({
+    log,
+    clock,
+    transport,
+    members,
+    isUp,
+    packed,
+    states,
+    running,
+    offers: state.cluster.swarm,
+  });
+  return {
+    conversions: new PackedConversions({
+      log,
+      clock,
+      nodeId,
+      packed,
+      states,
+      running,
+      exchange,
+      builder,
+      reserveSpace,
+    }),
+    followStates: () =>
+      startFollowingStates({ nodeId, queues, catalog, records, store, states, exchange }),
+  };
 }
 
 /** Works over any image source and any builder. */

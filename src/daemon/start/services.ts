@@ -49,15 +49,13 @@ import { checkReference } from "../../images/source/source.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
-import { createDurability } from "./durability.ts";
+import { createDurability, createMoves } from "./ownership.ts";
 import { createHistory, type HistoryHost } from "./history.ts";
 import { createLifecycle, type Lifecycle } from "./lifecycle.ts";
-import { createMoves } from "./moves.ts";
 import { createProgramCheck } from "./program-check.ts";
 import { createRemovalWork } from "./removals.ts";
 import { createSnapshotWork, type Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
-import { checkServiceRange } from "./service-range-check.ts";
 import { guestNetworkMode } from "../host/guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
@@ -469,16 +467,8 @@ export function createControl(
         }),
       }),
       async checkOutgoing(url) {
-        const [{ checkAuthorities }, { checkProxies }] = await Promise.all([
-          import("./ca-check.ts"),
-          import("./proxy-check.ts"),
-        ]);
-        const authorities = await checkAuthorities(config, clock.now());
-        return [
-          ...(await checkProxies(state, process.env, url)),
-          ...authorities,
-          ...checkServiceRange(config, process.env),
-        ];
+        const { checkOutgoing } = await import("./outgoing-check.ts");
+        return checkOutgoing({ config, clock, log }, url);
       },
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },

@@ -1,7 +1,6 @@
 /** Tells users which of a node's files has made an operation fail. */
-import { findDiskFailure } from "./disk-failure.ts";
+import { findDiskFailure, isNoFile } from "./file-errors.ts";
 import { AppError, errorText, type ErrorCode, type ErrorMeta } from "./errors.ts";
-import { isNoFile } from "./missing-file.ts";
 
 const BELOW_DATA = /^.*\/((?:sandboxes|templates|snapshots|builds|volumes|artifacts)\/.+)$/;
 

@@ -9,7 +9,7 @@ import { isPulledName, type TagRecord } from "../records/tag.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { toTemplateLoss, type Loss } from "./loss.ts";
 import { findNodeLosses, type NodeRemoval } from "./node-losses.ts";
-import { findVolumeLosses, type VolumeRemoval } from "./volume-losses.ts";
+import type { VolumeNeed } from "../guest/volumes/volume.ts";
 
 /** The deletion or expiry of a template or snapshot on all nodes. */
 interface TemplateRemoval {
@@ -20,6 +20,31 @@ interface TemplateRemoval {
   readonly tags: Iterable<TagRecord>;
   /** The qualified tags and names of images that the user has given. */
   readonly named?: readonly string[];
+}
+
+export type VolumeLoss = "rollback" | "delete" | "forced_delete";
+
+export interface VolumeRemoval {
+  readonly of: "volume";
+  readonly loss: VolumeLoss;
+  readonly needs: readonly VolumeNeed[];
+}
+
+/** A sandbox of a node that does not respond may have started since its last report. */
+const mayRun = ({ status, shared, unreachable }: VolumeNeed): boolean =>
+  unreachable === true ? shared : status !== "STOPPED";
+
+/**
+ * The part of `findLosses` for a volume: the sandboxes that would lose its files. Lists running
+ * sandboxes first. A stopped sandbox survives a rollback, but not a deletion.
+ */
+export function findVolumeLosses({ loss, needs }: VolumeRemoval): Loss[] {
+  const isLostWhileStopped = ({ shared }: VolumeNeed) =>
+    loss === "delete" || (loss === "forced_delete" && shared);
+  return [
+    ...needs.filter(mayRun),
+    ...needs.filter((need) => !mayRun(need) && isLostWhileStopped(need)),
+  ].map(({ sandbox_id, name }) => ({ kind: "sandbox", id: sandbox_id, name }));
 }
 
 export function findLosses(removal: TemplateRemoval | VolumeRemoval | NodeRemoval): Loss[] {

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { runCli } from "../../../src/cli/run.ts";
-import { unexpectedText } from "../../../src/cli/kit/unexpected.ts";
+import { unexpectedText } from "../../../src/cli/kit/error-text.ts";
 import { AppError, errorText } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { aCluster, aJob, aTemplate } from "../../support/fake-http-service.ts";

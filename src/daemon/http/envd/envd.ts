@@ -20,11 +20,10 @@ import { identifyRecipient } from "./access.ts";
 import { CallAudit, type CallAuditDeps } from "./call-audit.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
 import { callKind, MessageStream, readFirst, readMessage, readTimeout } from "./connect.ts";
-import type { EnvdCall } from "./envd-call.ts";
+import { type EnvdCall, GuestStates, type GuestCall, type StreamCall } from "./guest-call.ts";
 import { RpcError, toRpcError, toHttpStatus } from "./errors.ts";
 import { serveFiles } from "./files.ts";
 import { folderCalls, folderStreams } from "./filesystem.ts";
-import { GuestStates, type GuestCall, type StreamCall } from "./guest-call.ts";
 import { processCalls, processStreams } from "./processes.ts";
 
 export interface EnvdDeps extends CallAuditDeps {

@@ -1,15 +1,27 @@
 /** A call for processes or files of one sandbox, with everything that it needs. */
-import type { Clock, GuestAccess, Random } from "../../../domain/index.ts";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Clock, GuestAccess, Random, SandboxInfo } from "../../../domain/index.ts";
 import type { CommandDefaults } from "../../control/sandboxes/guest-commands.ts";
 import type { MessageStream } from "./connect.ts";
-import type { EnvdCall } from "./envd-call.ts";
 import { KnownProcesses } from "./known-processes.ts";
 import { Watchers } from "./watchers.ts";
+import type { CallAudit } from "./call-audit.ts";
 
 /** Belongs to one connection to a sandbox, and is made again for the next one. */
 export interface GuestState {
   readonly processes: KnownProcesses;
   readonly watchers: Watchers;
+}
+
+/** A request to one sandbox. */
+export interface EnvdCall {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  readonly sandbox: SandboxInfo;
+  readonly url: URL;
+  readonly audit: CallAudit;
+  /** Records the sandbox's first response in its trace. May be called more than once. */
+  readonly onResponse?: () => void;
 }
 
 export interface GuestCall extends EnvdCall {

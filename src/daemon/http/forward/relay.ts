@@ -3,11 +3,15 @@
  * node trusts this one, which has checked the caller.
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { assertUpgraded, isAppError } from "../../../domain/index.ts";
+import {
+  assertUpgraded,
+  isAppError,
+  findSandbox,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
 import { requestMember } from "./client.ts";
 import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
-import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
 import { findObjectNode } from "./object-node.ts";
 import { findPageNode, toPageHeaders } from "./page-node.ts";
@@ -38,6 +42,17 @@ async function findTargetNode(
     case "page":
       return findPageNode({ relay, services }, c);
   }
+}
+
+/**
+ * Finds the sandbox that a request names among those of this node. An id takes precedence over a
+ * name, as in the services that act on the sandbox.
+ */
+function findLocalSandbox(
+  services: Pick<AppDeps["services"], "sandboxes">,
+  idOrName: string,
+): SandboxInfo | undefined {
+  return findSandbox(services.sandboxes.listLocal(idOrName), idOrName);
 }
 
 /** Another member may not know yet that a sandbox has left this node. */

@@ -4,7 +4,6 @@ import { z, type ZodError, type ZodType } from "zod";
 import {
   AppError,
   toErrorCode,
-  errorText,
   isAppError,
   nearest,
   type FieldProblem,
@@ -73,9 +72,6 @@ export function toAppError(error: unknown): AppError {
   }
   return new AppError(toErrorCode(error), undefined, { cause: error });
 }
-
-/** Text for the log line of a failed request, including causes that the response hides. */
-export const failureText = (error: unknown): string => errorText(error);
 
 type Issue = ZodError["issues"][number];
 

@@ -3,8 +3,8 @@
  * error's own level with its causes. The query string is left out, because it may contain an
  * artifact's token.
  */
-import type { Log } from "../../../domain/index.ts";
-import { failureText, toAppError } from "../kit/response.ts";
+import { errorText, type Log } from "../../../domain/index.ts";
+import { toAppError } from "../kit/response.ts";
 import { listenerKind, type AppContext } from "../kit/ports.ts";
 import { isChange, routePattern } from "../kit/route-table.ts";
 
@@ -12,7 +12,7 @@ import { isChange, routePattern } from "../kit/route-table.ts";
 export function logFailure(log: Log, error: unknown, fields: Record<string, unknown>): void {
   const known = toAppError(error);
   if (known.row.status < 500) return;
-  const detail = { ...fields, code: known.code, error: failureText(error) };
+  const detail = { ...fields, code: known.code, error: errorText(error) };
   if (known.row.level === "error") log.error("request failed", detail);
   else log.warn("request failed", detail);
 }

@@ -2,8 +2,7 @@
  * Appends rows to the audit trail. Rejections that repeat within a minute share a row, so that
  * nobody can fill the disk.
  */
-import type { Clock, Log } from "../../../domain/index.ts";
-import { failureText } from "../kit/response.ts";
+import { errorText, type Clock, type Log } from "../../../domain/index.ts";
 import type { AuditPort, AuditRow } from "../kit/ports.ts";
 
 const REPEATS_MS = 60_000;
@@ -19,7 +18,7 @@ export function createAuditWriter(port: AuditPort, log: Log, clock: Clock): Writ
       await port.append(row);
     } catch (error) {
       // The change has been made. An error response would be worse than a missing row.
-      log.error("an audit row could not be written", { ...row, error: failureText(error) });
+      log.error("an audit row could not be written", { ...row, error: errorText(error) });
     }
   };
   /** Rejections of the last minute, with the number of their repetitions. */

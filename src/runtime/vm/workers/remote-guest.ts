@@ -11,9 +11,8 @@ import type {
 import type { EventOptions } from "../../../formats/envd/process-events.ts";
 import { ByteBatches } from "../../../system/threads/byte-batches.ts";
 import type { DirectSource } from "../../../system/threads/lent-connection.ts";
-import type { Remote } from "../../../system/threads/remote.ts";
+import { type Remote, expose } from "../../../system/threads/remote.ts";
 import { parseAccounts } from "../../agent/guest-accounts.ts";
-import { createRemoteLinks } from "./remote-links.ts";
 import type {
   SentConnection,
   SentGuest,
@@ -22,6 +21,8 @@ import type {
   ServedProcess,
 } from "./served-guest.ts";
 import { receiveAttachment } from "./sent-attachment.ts";
+import { MessageCounters } from "./message-counters.ts";
+import { assertAgentCan } from "../../old-guests/index.ts";
 
 class RemoteProcess implements GuestProcess {
   readonly pid: number;
@@ -97,6 +98,50 @@ const createRemoteFolders = (guest: Remote<ServedGuest>): GuestFolders => ({
 });
 
 type Call<Name extends keyof GuestAccess> = GuestAccess[Name];
+
+const ignore = (): void => undefined;
+
+/** The main thread's side of a guest's links. */
+function createRemoteLinks(guest: Remote<ServedGuest>, protocol: number): GuestLinks {
+  let lastId = 0;
+  return {
+    async openNetworks(networks, to) {
+      const link = await guest.client.links.openNetworks(networks, to);
+      return { ...link, closed: link.closed.catch(ignore) };
+    },
+    attachFolder(folder, inner, onRequest) {
+      assertAgentCan({ protocol }, "link", "a client's folders");
+      const [id, counters] = [++lastId, new MessageCounters()];
+      let isOpen = true;
+      const onMessage = (request: Uint8Array): void => {
+        counters.onReceived("fromGuest", request);
+        if (isOpen) onRequest(request);
+      };
+      const end = { id, counters: counters.memory, listener: expose({ onMessage }) };
+      // After a failure the worker does not know the link, which then counts as closed.
+      guest.links.attachFolder(end, folder, inner).catch(ignore);
+      return {
+        send(message) {
+          if (!isOpen) return;
+          counters.onSent("toGuest", message);
+          guest.links.send.notify(id, message);
+        },
+        backlog: () => (isOpen ? counters.backlog : 0),
+        drained: () => guest.links.drained(id).catch(ignore),
+        closed: guest.links
+          .awaitClose(id)
+          .catch(ignore)
+          .finally(() => (isOpen = false)),
+        close() {
+          isOpen = false;
+          guest.links.close.notify(id);
+        },
+      };
+    },
+    awaitFolders: (folders) => guest.client.links.awaitFolders(folders),
+    completeMounts: (folders, options) => guest.client.links.completeMounts(folders, options),
+  };
+}
 
 export class RemoteGuest implements GuestAccess {
   readonly folders: GuestFolders;

@@ -16,6 +16,8 @@ import {
   leastLoaded,
   reaches,
   templateScope,
+  findCommonestNode,
+  qualifiedName,
 } from "../../../../domain/index.ts";
 import type { MovesDeps } from "./deps.ts";
 import type { MoveSubject } from "./move-rpc.ts";
@@ -128,4 +130,32 @@ export async function orderNodes(
   const ranked: string[] = [];
   for (let best; (best = leastLoaded(loads)) !== undefined; loads.delete(best)) ranked.push(best);
   return [...new Set([...ranked.sort(byReplica), ...all])].sort(byKvm);
+}
+
+/**
+ * Finds the node to which a drain sends sandboxes and volumes that belong together. Returns the
+ * open node with most of the volumes, or else with most of their sandboxes.
+ */
+export function findGroupNode(
+  { nodes, inventory }: Pick<MovesDeps, "nodes" | "inventory">,
+  keys: readonly string[],
+): string | undefined {
+  if (keys.length === 0) return undefined;
+  const open = nodes
+    .all()
+    .flatMap(({ node_id, healthy, drained }) =>
+      healthy && !drained && node_id !== nodes.self ? node_id : [],
+    );
+  const volumes = keys
+    .flatMap((key) => inventory.findVolumes(key))
+    .filter(({ node_id }) => open.includes(node_id));
+  const listSandboxes = () =>
+    open
+      .flatMap((nodeId) => inventory.sandboxes(nodeId))
+      .filter(({ project, needed_volumes = [] }) =>
+        needed_volumes.some(({ name }) => keys.includes(qualifiedName(project, name))),
+      );
+  return findCommonestNode(
+    (volumes.length > 0 ? volumes : listSandboxes()).map(({ node_id }) => node_id),
+  );
 }

@@ -18,7 +18,7 @@ import {
 } from "../../../../domain/index.ts";
 import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
 import { Arrival } from "./arrival.ts";
-import { namedNode, type MoveOrder } from "./choose-target.ts";
+import { namedNode, type MoveOrder, findGroupNode } from "./choose-target.ts";
 import { Departure } from "./departure.ts";
 import type { MovesDeps, SideDeps } from "./deps.ts";
 import { Evacuator } from "./evacuation.ts";
@@ -35,7 +35,6 @@ import {
 import { OutgoingMove, type MoveResult } from "./outgoing-move.ts";
 import { OwnerRecords } from "./owner-records.ts";
 import { VolumeFetches } from "./volume-fetches.ts";
-import { findGroupNode } from "./group-node.ts";
 import { volumeUsers } from "../../volumes/volume-use.ts";
 import { Polls } from "../../transfer/polls.ts";
 import { serveChunks } from "../../transfer/transfer-rpc.ts";

@@ -1,8 +1,8 @@
-/** Route for the findings of `doctor`. */
-import { z } from "zod";
-import { diagnose } from "../../../domain/index.ts";
+/** Routes for the findings of `doctor`, and for the daemon's part of a debug bundle. */
+import { z } from "@hono/zod-openapi";
+import { diagnose, AppError } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { route } from "../kit/route.ts";
+import { route, flag } from "../kit/route.ts";
 import { named } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
@@ -40,4 +40,30 @@ export const doctorRoute = route(
   },
   async ({ services, clock }, c, { query }) =>
     json({ items: await diagnose(services, callContext(c), clock.now(), query.url) }),
+);
+
+export const debugRoute = route(
+  {
+    method: "get",
+    path: "/v1/debug",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    summary: "This node's state and recent log for a bug report, without secrets",
+    tag: "operations",
+    query: z.strictObject({
+      guest_output: flag.optional().describe("include what guests printed, which may be secret"),
+    }),
+    responses: {
+      200: {
+        description:
+          "the text of each file, by file name; names and texts may change with any release",
+        schema: z.object({ files: z.record(z.string(), z.string()), missing: z.array(z.string()) }),
+      },
+    },
+  },
+  async ({ debugReport }, _c, { query }) => {
+    if (debugReport === undefined) throw new AppError("not_found", "this node makes no reports");
+    return json(await debugReport(query.guest_output === true));
+  },
 );
