@@ -88,7 +88,6 @@ export async function simulateScheduler(
     return { node_id } as SandboxInfo;
   };
   const scheduler = new Scheduler({
-    projects: { find: () => undefined },
     nodeId: "n0",
     candidates,
     loads: new Loads({ fetchLoad, clock, onSilent: (id) => candidates.avoid(id) }),

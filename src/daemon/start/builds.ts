@@ -137,7 +137,7 @@ export function createBuilds(
     concurrency: config.concurrent_builds,
     onJobEnd: (job) => metrics.jobEnded(job),
     fetchCredentials: (job) => jobRpc.credentials(job),
-    // A node of 0.4.0 refuses this request. The registry then sends the manifest again.
+    // If the request fails, the registry sends the manifest again.
     fetchManifest: async ({ submitted_to: nodeId = state.nodeId }, key) =>
       nodeId !== state.nodeId && state.isUp(nodeId)
         ? jobRpc.manifest(nodeId, key).catch(() => undefined)

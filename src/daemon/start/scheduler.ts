@@ -50,7 +50,7 @@ export function createScheduling(
   given: SchedulingDeps,
 ): Scheduling {
   const { log, clock, random, tracer, nodeId, catalog, records, transport } = state;
-  const { members, liveness, nodes, catchUp, formation, inventory, projects } = state;
+  const { members, liveness, nodes, catchUp, formation, inventory } = state;
   const { admitted, moves, durability, templates, host, leaving, refuseWhenDraining } = given;
   const { volumeService } = runtime;
   const { service: local, awaitResponse } = traceSandboxes(tracer, given.local, runtime.sandboxes);
@@ -88,7 +88,6 @@ export function createScheduling(
     log: log.child({ module: "scheduler" }),
     random,
     nodeId,
-    projects,
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn: (target, request, context, options) => rpc.start(target, request, context, options),

@@ -127,7 +127,7 @@ export const toCarrier = <K extends CarriedKind>(
   ...FORMS[kind].toFields(value, id),
 });
 
-/** Also returns undefined for a record that cannot be read, such as that of a newer release. */
+/** Also returns undefined for a record that cannot be read. */
 export const parseCarrier = <K extends CarriedKind>(
   kind: K,
   stored: ClusterConfig | undefined,

@@ -32,7 +32,7 @@ const segmentAt = (range: HistoryRange, at: number): number =>
 const isAmount = (value: unknown): value is number | null =>
   value === null || (typeof value === "number" && value >= 0 && Number.isFinite(value));
 
-/** Later releases may add values at the end. */
+/** Further values at the end are ignored, so that the list can grow. */
 function parsePoint(text: string): HistoryPoint | undefined {
   try {
     const row: unknown = JSON.parse(text);

@@ -38,12 +38,10 @@ import type { Candidates } from "./candidates.ts";
 import { noMemoryError, type Loads } from "./loads.ts";
 import { type ListMembers, assertFieldsKnown, limitToRuleChangers } from "./new-fields.ts";
 import type { StartOnNode } from "./scheduler-rpc.ts";
-import type { Projects } from "../access/projects.ts";
 
 export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
   readonly candidates: Candidates;
   readonly loads: Loads;
-  readonly projects: Pick<Projects, "find">;
   readonly listMembers: ListMembers;
   readonly startOn: StartOnNode;
   /**
