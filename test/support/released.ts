@@ -22,7 +22,7 @@ export const readReleased = (release: Release, name: string): unknown =>
 /** Unpacks an archive below `dir`; holes in its files stay holes. */
 export async function unpackReleased(
   release: Release,
-  name: "alone" | "three" | "files" | "records",
+  name: "alone" | "three" | "files" | "records" | "catalog",
   dir: string,
 ): Promise<void> {
   const extract = (archive: string, zstdFlags: string) =>
