@@ -96,6 +96,7 @@ const ENTRANCES = [
   // What docker-api has stored with containers.
   "client/docker-api/containers/client-data.ts",
   // Backups, bundles and buckets.
+  "daemon/control/backups/read.ts",
   // Peers.
   // Sandboxes that arrive by a move, or from a checkpoint, a backup or the bucket.
   "daemon/control/sandboxes/hand-over.ts",

@@ -1,4 +1,5 @@
 /** The migrations of a data folder, in the order in which they run. Add new ones at the end. */
+import { removeBaseLinks } from "./files/base-links.ts";
 import type { Migration } from "./migration.ts";
 import {
   dropOversizedEnded,
@@ -12,4 +13,5 @@ export const MIGRATIONS: readonly Migration[] = [
   { number: 2, name: "drop-stray-tokens", run: dropStrayTokens },
   { number: 3, name: "separate-tokens", run: separateTokens },
   { number: 4, name: "upgrade-sandbox-rows", run: upgradeSandboxRows },
+  { number: 5, name: "remove-base-links", run: removeBaseLinks },
 ];

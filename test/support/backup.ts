@@ -13,6 +13,8 @@ import { templateValue, memoryDatabase, realClock as clock, recordedLog } from "
 import type { Backup } from "../../src/daemon/control/backups/read.ts";
 
 export const HEADER: BackupHeader = {
+  has_volumes: false,
+  has_sandboxes: false,
   format: "templatecenter-backup",
   version: 1,
   created_at: "2026-11-21T12:00:00.000Z",

@@ -6,7 +6,6 @@ import {
   AppError,
   BACKUP_VERSIONS,
   describeGaps,
-  hasVolumes,
   isInService,
   isIrreplaceable,
   listKeyFiles,
@@ -79,13 +78,13 @@ export async function saveBackup(
 function listLeftOut({ header, records }: Backup) {
   const keys = listKeyFiles([...records.secret.values(), ...records.authority.values()]);
   // Null if the header does not say how many there were.
-  const volumes = hasVolumes(header) ? 0 : (header.cluster_volumes ?? null);
+  const volumes = header.has_volumes ? 0 : (header.cluster_volumes ?? null);
   const notes = keys.map(
     (file) => `no backup has the key of secrets: keep a copy of ${file} of the data folder apart`,
   );
   if (volumes === null) notes.push("the backup has no volumes");
   else if (volumes > 0) notes.push(`the backup has no volumes, and the cluster has ${volumes}`);
-  if (header.has_sandboxes !== true) notes.push("the backup has no sandboxes");
+  if (!header.has_sandboxes) notes.push("the backup has no sandboxes");
   return { left_out: { key_files: keys, volumes }, notes };
 }
 
@@ -110,8 +109,8 @@ export function showBackup(
     tokens: records.token.size,
     files,
     usage_rows: backup.usage.rows,
-    ...(hasVolumes(header) && { volumes: backup.volumes.length }),
-    ...(header.has_sandboxes === true && { sandboxes: backup.sandboxes.length }),
+    ...(header.has_volumes && { volumes: backup.volumes.length }),
+    ...(header.has_sandboxes && { sandboxes: backup.sandboxes.length }),
   };
   const warnings = [...header.warnings];
   const exposed = all.filter((template) => {

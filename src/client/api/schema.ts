@@ -3328,7 +3328,7 @@ export type ChangedEgress = {
     /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
-  /** volumes whose files are still on the sandbox's own disk, where release 0.3.0 put them */
+  /** volumes that are not mounted yet, because their files are still in a container's folder */
   deferred_mounts?: Array<{
     /** name of a volume */
     name: string;
@@ -5523,7 +5523,7 @@ export type Node = {
   };
   guest_image_version: string;
   agent_version: string;
-  /** guest image and agent version; only set by earlier releases */
+  /** not set: read guest_image_version and agent_version */
   guest_versions?: {
     guest_image_version: string;
     agent_version: string;
@@ -5575,7 +5575,7 @@ export type Node = {
     min: number;
     max: number;
   };
-  /** features of the node's release that 0.2.0 lacked, such as idle_timeouts */
+  /** abilities that members look for during an upgrade, such as pruning */
   features?: Array<string>;
   /** newest format level of records that the node can read; absent: 1 */
   record_level?: number;
@@ -7816,7 +7816,7 @@ export type Sandbox = {
     /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
-  /** volumes whose files are still on the sandbox's own disk, where release 0.3.0 put them */
+  /** volumes that are not mounted yet, because their files are still in a container's folder */
   deferred_mounts?: Array<{
     /** name of a volume */
     name: string;
@@ -9356,7 +9356,7 @@ export type Volume = {
   };
   /** the client's own data; not for secrets */
   client_data?: string;
-  /** containers get anonymous volumes at paths inside this volume; absent if release 0.3.0 may have stored the files of such paths in this volume */
+  /** containers get anonymous volumes at paths inside this volume; absent if this volume itself may have the files of such paths */
   allows_inner_volumes?: boolean;
   /** number of moves between nodes; absent if there were none */
   move_count?: number;

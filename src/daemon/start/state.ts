@@ -276,8 +276,6 @@ export async function openState(
   // Everything is kept until the first refresh, which precedes the first removal.
   const pins = createPins({ catalog, dataDir, preexisting });
   await emptyWork(dirs.work, clock);
-  // 0.2.0 kept further links to base memory there. Sandboxes and checkpoints have their own.
-  await rm(join(dataDir, "bases"), { recursive: true, force: true }).catch(() => undefined);
   const chunksDir = join(dirs.artifacts, CHUNK_STORE_FOLDER);
   const packs = new PackStore({ dir: chunksDir, log, runTask: bulk.runPackTask });
   opened.push(() => packs.index.close());

@@ -79,7 +79,7 @@ export const assertCommit = (request: CommitTemplateRequest): void =>
 
 /**
  * Returns the form that is stored and compared: without request ids and `wait`. The mode and the
- * options for storage are fields of the job, where 0.4.0 reads them.
+ * options for storage are fields of the job.
  */
 export function storedCommit(request: CommitTemplateRequest): CommitTemplateRequest {
   const { request_id: _id, wait: _wait, mode: _mode, ...others } = request;

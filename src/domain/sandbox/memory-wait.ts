@@ -16,7 +16,7 @@ const MAX_FILLS = { alone: 2, besideOthers: 4 };
 /** Other guests with less than this share of a guest's memory make no difference to that guest. */
 const NEGLIGIBLE_SHARE = 1 / 8;
 
-/** Release 0.4.0 removes only `pause_reason` at a wake. */
+/** A sandbox that sleeps because it is idle has no `pause_reason`. */
 export const waitsForMemory = (info: Pick<SandboxInfo, "asleep_since" | "pause_reason">): boolean =>
   info.asleep_since !== undefined && info.pause_reason !== undefined;
 

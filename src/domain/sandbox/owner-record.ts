@@ -25,7 +25,7 @@ const savedMarkSchema = z.looseObject({
   volumes: z.array(shortTextSchema),
   /** Digest of the subject's rows, which also change while its files do not. */
   rows: z.string(),
-  /** Size of a sandbox's own files in it. Absent if an earlier release has taken it. */
+  /** Size of a sandbox's own files in it. Absent if unknown. */
   size_bytes: z.number().nonnegative().optional(),
 });
 export type SavedMark = z.infer<typeof savedMarkSchema>;

@@ -7,7 +7,7 @@ import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
 
 /**
- * A template of an earlier release may have a larger environment. It still starts, as long as the
+ * A stored template may have a larger environment. It still starts, as long as the
  * request adds nothing.
  * @param effective the template's request, with the variables of `request`
  * @throws AppError invalid_request

@@ -4,10 +4,10 @@ import { listVolumeNames } from "../guest/volumes/mount.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
-/** Lists the volumes that a client serves to a sandbox. 0.3.0's docker-api sets and reads it too. */
+/** Lists the volumes that a client serves to a sandbox. */
 export const SERVED_LABEL = "templatecenter.docker.shares";
 
-/** Moves `served_volumes` into the label, which is the form that all releases store. */
+/** Moves `served_volumes` into the label, which is the form that members send and store. */
 export function withServedLabel({
   served_volumes = [],
   ...request

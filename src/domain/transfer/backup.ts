@@ -12,7 +12,7 @@ import { withoutTimeLimits } from "../sandbox/lifetime.ts";
 import type { SandboxInfo } from "../sandbox/sandbox.ts";
 
 export const BACKUP_FORMAT = "templatecenter-backup";
-/** 0.3.0 reads version 1, 0.4.0 up to 2, and 0.5.0 up to 3. Each asks for a newer release otherwise. */
+/** A reader refuses a version that it does not know. */
 export const BACKUP_VERSIONS = {
   plain: 1,
   withVolumes: 2,
@@ -68,7 +68,7 @@ interface BackupParts {
   readonly sandboxes: boolean;
 }
 
-/** Tells the daemon what a backup may lack. A header, because 0.5.0 refuses unknown parameters. */
+/** Tells the daemon what a backup may lack. */
 export const ACCEPT_MISSING_HEADER = "X-Backup-Accept-Missing";
 
 /**
@@ -103,12 +103,10 @@ export const backupHeaderSchema = z.object({
   cluster_id: shortTextSchema,
   program: shortTextSchema,
   files: z.enum(BACKUP_FILES),
-  /** Absent from 0.4.0, whose version tells. */
-  has_volumes: z.boolean().optional(),
-  /** The number of the cluster's volumes, whether or not the backup has them. Absent from 0.3.0. */
+  has_volumes: z.boolean(),
+  /** The number of the cluster's volumes, whether or not the backup has them. Absent if unknown. */
   cluster_volumes: count.optional(),
-  /** Absent up to 0.5.0, whose backups have none. */
-  has_sandboxes: z.boolean().optional(),
+  has_sandboxes: z.boolean(),
   /** Keys of the node's configuration that differ from their defaults. */
   settings: z.record(
     z.string().regex(/^\w{1,64}$/),
@@ -123,9 +121,6 @@ export const backupHeaderSchema = z.object({
   warnings: z.array(z.string()),
 });
 export type BackupHeader = z.infer<typeof backupHeaderSchema>;
-
-export const hasVolumes = ({ version, has_volumes }: BackupHeader): boolean =>
-  has_volumes ?? version === BACKUP_VERSIONS.withVolumes;
 
 const troubleSchema = z.object({ template_id: shortTextSchema, reason: z.string() });
 export type BackupTrouble = z.infer<typeof troubleSchema>;

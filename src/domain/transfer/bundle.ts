@@ -207,7 +207,7 @@ export const portableTemplate = (record: TemplateRecord): PortableTemplate => {
 };
 
 /**
- * Earlier releases refuse a manifest with a field that they don't know, except in the image's
+ * A manifest of this version has no field for it, and allows further fields only in the image's
  * configuration: the provenance travels there.
  */
 const withProvenance = ({ image_config, provenance }: ArtifactRecord) =>

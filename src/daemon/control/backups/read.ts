@@ -9,7 +9,6 @@ import {
   backupEndSchema,
   backupHeaderSchema,
   emptyBackup,
-  hasVolumes,
   isAppError,
   listDataChunks,
   parseBundleManifest,
@@ -21,6 +20,7 @@ import {
   type ChunkManifest,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import { upgradeBackupHeader } from "../../../migrations/backups/header.ts";
 import { MANIFEST } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
 import {
@@ -112,8 +112,10 @@ async function readHeader(members: Members): Promise<BackupHeader> {
     throw new AppError("backup_invalid", "the file is a bundle: use `templatecenter import`");
   }
   const value = parseJson(bytes.toString(), HEADER);
-  const { version } = checked(z.object({ version: z.number() }), value, HEADER);
-  if (version <= BACKUP_VERSIONS.withSandboxes) return checked(backupHeaderSchema, value, HEADER);
+  const stored = checked(z.looseObject({ version: z.number() }), value, HEADER);
+  const { version } = stored;
+  if (version <= BACKUP_VERSIONS.withSandboxes)
+    return checked(backupHeaderSchema, upgradeBackupHeader(stored), HEADER);
   throw new AppError(
     "backup_invalid",
     `the backup has format ${version}, and this release reads ${BACKUP_VERSIONS.withSandboxes}: install a newer one`,
@@ -161,7 +163,7 @@ async function readMembers(
   const usage = { rows: 0, members: [] as Buffer[] };
   const last = [
     ...(header.version >= BACKUP_VERSIONS.withSandboxes ? [COMMIT, SANDBOX] : []),
-    ...(hasVolumes(header) ? [VOLUME] : []),
+    ...(header.has_volumes ? [VOLUME] : []),
     END,
   ];
   const next = () => members.next([RECORDS, MANIFEST, ...last], TEXT);

@@ -6,7 +6,6 @@ import {
   awaitsRestore,
   errorText,
   describeGaps,
-  hasVolumes,
   isAppError,
   isOutOfScope,
   needsRebuild,
@@ -193,9 +192,9 @@ export async function restoreBackup(
     }
     const folder = backup.records["bucket-folder"].get(BUCKET_FOLDER_RECORD);
     if (bucket && folder) warnings.push(...(await bucket.checkpoints(folder.id)));
-    const added = hasVolumes(backup.header) && (await volumes.install(backup.volumes, warnings));
+    const added = backup.header.has_volumes && (await volumes.install(backup.volumes, warnings));
     const arrived =
-      backup.header.has_sandboxes === true &&
+      backup.header.has_sandboxes &&
       (await sandboxes.install({ backup, files, volumes, warnings }));
     // A template without its files is reported as failed, unless it can be made again.
     for (const gap of describeGaps({ ...backup.gaps, missing: [] }))

@@ -227,7 +227,7 @@ export function createSandboxExports(deps: SandboxExportDeps): OpenSandbox {
         if (!isAppError(error, "peer_unreachable")) throw error;
         throw new AppError(
           error.code,
-          `${error.message}, or runs 0.5.0, which exports no sandboxes`,
+          `${error.message}, or is not upgraded yet, and so exports no sandboxes`,
         );
       });
     const from = { client, nodeId, export_id, signal };

@@ -1,6 +1,6 @@
 /**
- * Usage as lines of a backup. Such a line is an empty owner record with one more field, which is
- * the form that 0.3.0 writes and reads.
+ * Usage as lines of a backup. Such a line is an empty owner record with one more field, because
+ * the format has only lines that are records.
  */
 import { z } from "zod";
 import { OWNER_PREFIX, USAGE_COUNTERS, hourStart, toCarrier } from "../../../domain/index.ts";

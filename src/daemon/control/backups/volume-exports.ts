@@ -82,7 +82,7 @@ async function freeze(
           ? (copyOwn?.(to) ??
             withWriter(sandboxes, key, (writer) => copyImage(deps, volume, writer, to)))
           : volumes.images.copy(volumes.imagePath(name), to);
-      // Only the file of an earlier release is copied, and a full disk must not prevent a backup.
+      // Only a flat image is copied, and a full disk must not prevent a backup.
       const bytes = await volumes.measureCopy(name);
       await (bytes === 0 ? copy() : withSpace(space, bytes, copy));
     }

@@ -33,7 +33,7 @@ export async function openPreexistingFiles(
 ): Promise<PreexistingFiles> {
   const settings = catalog.table("setting");
   const stored = await settings.get(PREEXISTING_FILES);
-  // Catalogs of earlier releases have no such row. They created the existing files themselves.
+  // Only a new catalog has the row without a list.
   const found = stored === null ? await namesBelow(dataDir) : stored;
   const names = new Set(Array.isArray(found) ? found.map(String) : []);
   if (stored === null) {

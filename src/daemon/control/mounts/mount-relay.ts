@@ -1,7 +1,7 @@
 /**
  * Carries the FUSE requests of one served mount. Requests wait while the volume's disk goes to another
  * guest or node. The agent then opens its session again, and decides which requests to repeat. For
- * an agent of release 0.3.0, which has no session, the relay repeats them. Neither guest is trusted.
+ * an agent that opens no session, the relay repeats them. Neither guest is trusted.
  */
 import {
   type Clock,

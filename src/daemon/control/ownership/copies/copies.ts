@@ -58,8 +58,7 @@ export class Copies {
 
   /** Reports whether the latest checkpoint has the subject's rows as they are now. */
   hasRows(subject: MoveSubject): boolean {
-    // 0.3.0 appends "+layers" to the digest.
-    return this.find(identify(subject).record_id)?.rows.split("+")[0] === digestRows(subject);
+    return this.find(identify(subject).record_id)?.rows === digestRows(subject);
   }
 
   /** Reports whether the checkpoint lacks lasting holders that a new save would give it. */
