@@ -35,7 +35,6 @@ export * from "./base/ids.ts";
 export * from "./base/changes.ts";
 export * from "./base/host-limits.ts";
 export * from "./base/keyed-lock.ts";
-export * from "./base/recent-values.ts";
 export * from "./base/labels.ts";
 export * from "./base/limits.ts";
 export * from "./base/list-order.ts";

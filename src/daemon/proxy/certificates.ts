@@ -3,6 +3,7 @@ import "reflect-metadata";
 import { KeyObject, randomUUID, webcrypto } from "node:crypto";
 import { createSecureContext, type SecureContext } from "node:tls";
 import * as x509 from "@peculiar/x509";
+import { LRUCache } from "lru-cache";
 import { type Authority, KeyedLock } from "../../domain/index.ts";
 
 const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
@@ -116,7 +117,7 @@ function createGuestContext(pair: { cert: string; key: string }): SecureContext 
 
 /** Keeps each certificate until the end of its day, so that none expires in the cache. */
 export class HostCertificates {
-  readonly #contexts = new Map<string, SecureContext>();
+  readonly #contexts = new LRUCache<string, SecureContext>({ max: MAX_CACHED });
   readonly #turns = new KeyedLock();
 
   async get(
@@ -135,10 +136,7 @@ export class HostCertificates {
           this.#contexts.get(key) ??
           createGuestContext(await issueCertificate(authority, host, now)),
       ));
-    this.#contexts.delete(key);
     this.#contexts.set(key, context);
-    const [oldest = ""] = this.#contexts.keys();
-    if (this.#contexts.size > MAX_CACHED) this.#contexts.delete(oldest);
     return context;
   }
 }

@@ -1,6 +1,7 @@
 /** Looks names up for all guests of one thread. Each guest's rules apply to the result. */
 import { lookup } from "node:dns/promises";
-import { type Clock, RecentValues } from "../../domain/index.ts";
+import { LRUCache } from "lru-cache";
+import type { Clock } from "../../domain/index.ts";
 
 const ADDRESS_MS = 10_000;
 /** It may have taken seconds to find that a name has no address. */
@@ -15,7 +16,9 @@ const lookUpAll = async (name: string): Addresses =>
 export class NameCache {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #query: (name: string) => Addresses;
-  readonly #names = new RecentValues<{ addresses: Addresses; until: number }>(MAX_NAMES);
+  readonly #names = new LRUCache<string, { addresses: Addresses; until: number }>({
+    max: MAX_NAMES,
+  });
 
   constructor(clock: Pick<Clock, "monotonic">, query = lookUpAll) {
     this.#clock = clock;

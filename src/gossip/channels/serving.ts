@@ -1,5 +1,6 @@
 /** The serving side of data channels, in their thread: sends chunks from disk to the connection. */
 import { createServer, type Server, type TLSSocket } from "node:tls";
+import { LRUCache } from "lru-cache";
 import { Deflater, zlibCompressor } from "./compression.ts";
 import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead, type Frame } from "./frames.ts";
 import type { ChunkFile, ChunkTable, MainMethods, ThreadOptions } from "./messages.ts";
@@ -24,7 +25,7 @@ export class ChannelServer {
   readonly #invited = new Map<string, { readonly peer: string; readonly key: Buffer }>();
   readonly #peers = new WeakMap<TLSSocket, string>();
   readonly #sockets = new Map<TLSSocket, string>();
-  readonly #deflaters = new Map<string, Deflater>();
+  readonly #deflaters = new LRUCache<string, Deflater>({ max: MAX_DEFLATERS });
   #server: Server | undefined;
 
   constructor(listener: Listener) {
@@ -164,10 +165,6 @@ export class ChannelServer {
     if (known === undefined) {
       known = new Deflater(zlibCompressor);
       this.#deflaters.set(path, known);
-      const oldest = this.#deflaters.keys().next().value;
-      if (this.#deflaters.size > MAX_DEFLATERS && oldest !== undefined) {
-        this.#deflaters.delete(oldest);
-      }
     }
     return known;
   }

@@ -2,6 +2,7 @@
  * The latest invalid messages from peers, so that an operator can see what an incompatible or
  * hostile peer sends. Kept only in memory, and never passed on.
  */
+import { LRUCache } from "lru-cache";
 import { WEBHOOK_SECRET_PREFIX, errorText, type Clock, type Log } from "../../domain/index.ts";
 import type { PeerId, QuarantinedMessage } from "./ports.ts";
 import { createThrottle } from "./throttle.ts";
@@ -16,8 +17,8 @@ export class Quarantine {
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #mayLog: (key: string) => boolean;
-  /** Oldest first. Repeats from a peer share one entry. */
-  readonly #kept = new Map<string, QuarantinedMessage>();
+  /** Repeats from a peer share one entry. */
+  readonly #kept = new LRUCache<string, QuarantinedMessage>({ max: KEPT });
 
   constructor({ clock, log }: { readonly clock: Clock; readonly log: Log }) {
     this.#clock = clock;
@@ -40,11 +41,8 @@ export class Quarantine {
     // A webhook's record has its secret before its address, which may be secret too.
     const isSecret = SECRET.has(channel) || Buffer.from(start).includes(WEBHOOK_SECRET_PREFIX);
     const content = isSecret ? new Uint8Array() : start;
-    this.#kept.delete(key);
     const at = this.#clock.now();
     this.#kept.set(key, { at, peer, channel, reason, count, sizeBytes, content });
-    const oldest = this.#kept.keys().next().value;
-    if (this.#kept.size > KEPT && oldest !== undefined) this.#kept.delete(oldest);
     if (!this.#mayLog(`${peer} ${channel}`)) return;
     const fields = { peer, channel, reason, size_bytes: sizeBytes };
     this.#log.warn("refused an invalid message from a peer", fields);
@@ -52,7 +50,7 @@ export class Quarantine {
 
   /** Newest first. */
   all(): readonly QuarantinedMessage[] {
-    return [...this.#kept.values()].reverse();
+    return [...this.#kept.values()];
   }
 }
 

@@ -1,4 +1,5 @@
 /** Limits how often an event is logged, so that a peer that repeats itself cannot fill the log. */
+import { LRUCache } from "lru-cache";
 import type { Clock } from "../../domain/index.ts";
 
 /**
@@ -8,15 +9,12 @@ const KEYS_KEPT = 256;
 
 /** @returns true for a key at most once in `periodMs` */
 export function createThrottle(clock: Clock, periodMs = 60_000): (key: string) => boolean {
-  const said = new Map<string, number>();
+  const said = new LRUCache<string, number>({ max: KEYS_KEPT });
   return (key) => {
     const now = clock.monotonic();
-    const last = said.get(key);
+    const last = said.peek(key);
     if (last !== undefined && now - last < periodMs) return false;
-    said.delete(key);
     said.set(key, now);
-    const oldest = said.keys().next().value;
-    if (said.size > KEYS_KEPT && oldest !== undefined) said.delete(oldest);
     return true;
   };
 }

@@ -1,6 +1,7 @@
 /** Writes an image's chunks into packs, except those that the chunk store has already. */
 import { hash as computeHash } from "node:crypto";
-import { AppError, CHUNK_SIZE_BYTES, RecentValues, type PackTicket } from "../../domain/core.ts";
+import { LRUCache } from "lru-cache";
+import { AppError, CHUNK_SIZE_BYTES, type PackTicket } from "../../domain/core.ts";
 import { toKey } from "../../formats/packs/entries.ts";
 import { PackWriter } from "../../formats/packs/pack-writer.ts";
 import { toWriteFailure, type ChunkOutput } from "./chunk-output.ts";
@@ -13,7 +14,7 @@ const RECENT_CHUNKS = 32;
 export class PackOutput implements ChunkOutput {
   readonly #writer: PackWriter;
   readonly #onEntries: (entries: Uint8Array) => void;
-  readonly #recent = new RecentValues<Buffer>(RECENT_CHUNKS);
+  readonly #recent = new LRUCache<string, Buffer>({ max: RECENT_CHUNKS });
   #unreported = 0;
   /** The list of packages tolerates files that cannot be read, but images and states must not. */
   #unreadable: AppError | undefined;

@@ -1,6 +1,7 @@
 /** Reads parts of an image synchronously, whether it is a file or is kept in packs. */
 import { closeSync, openSync, readSync } from "node:fs";
-import { CHUNK_SIZE_BYTES, RecentValues } from "../../domain/core.ts";
+import { LRUCache } from "lru-cache";
+import { CHUNK_SIZE_BYTES } from "../../domain/core.ts";
 import type { CompactManifest, RootfsLocation } from "../../domain/index.ts";
 import { ChunkReader } from "../../formats/packs/chunk-reader.ts";
 import { findHash } from "../../formats/packs/compact-manifest.ts";
@@ -31,12 +32,12 @@ function openFile(path: string): OpenRootfs {
 function openPacked(dir: string, manifest: CompactManifest): OpenRootfs {
   const { sizeBytes } = manifest;
   const reader = new ChunkReader(dir);
-  const cached = new RecentValues<Buffer>(MAX_CACHED_CHUNKS);
+  const cached = new LRUCache<number, Buffer>({ max: MAX_CACHED_CHUNKS });
 
   function readChunk(index: number, hash: Buffer): Buffer {
-    const chunk = cached.get(String(index)) ?? reader.read(hash);
+    const chunk = cached.get(index) ?? reader.read(hash);
     if (chunk === undefined) throw new Error(`chunk ${index} is missing or damaged`);
-    cached.set(String(index), chunk);
+    cached.set(index, chunk);
     return chunk;
   }
 

@@ -2,14 +2,17 @@
  * Remembers the digests of large files, because hashing one takes seconds. A file is known by its
  * stamp: inode, size and time of the last write. One cache serves all threads.
  */
+import { LRUCache } from "lru-cache";
 import type { Clock } from "../../domain/index.ts";
 
 const MAX_REMEMBERED = 4_096;
 
 export class DigestCache {
   readonly #clock: Pick<Clock, "monotonic">;
-  /** By stamp, the least recently used first. */
-  readonly #known = new Map<string, { readonly at: number; readonly digest: Promise<string> }>();
+  /** By stamp. */
+  readonly #known = new LRUCache<string, { readonly at: number; readonly digest: Promise<string> }>(
+    { max: MAX_REMEMBERED },
+  );
 
   constructor(clock: Pick<Clock, "monotonic">) {
     this.#clock = clock;
@@ -20,20 +23,12 @@ export class DigestCache {
     const now = this.#clock.monotonic();
     const known = this.#known.get(stamp);
     if (known !== undefined && now - known.at < maxAgeMs) {
-      this.#remember(stamp, known.at, known.digest);
       // The other caller's link to the file may have been removed.
       const digest = await known.digest.catch(() => undefined);
       if (digest !== undefined) return digest;
     }
     const reading = read();
-    this.#remember(stamp, now, reading);
+    this.#known.set(stamp, { at: now, digest: reading });
     return reading;
-  }
-
-  #remember(stamp: string, at: number, digest: Promise<string>): void {
-    this.#known.delete(stamp);
-    this.#known.set(stamp, { at, digest });
-    const [oldest = ""] = this.#known.keys();
-    if (this.#known.size > MAX_REMEMBERED) this.#known.delete(oldest);
   }
 }

@@ -8,7 +8,9 @@ import { readdirSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
-import { backoffMs, errorText, RecentValues, type CompactManifest } from "../../domain/core.ts";
+import { clamp } from "es-toolkit/math";
+import { LRUCache } from "lru-cache";
+import { backoffMs, errorText, type CompactManifest } from "../../domain/core.ts";
 import { realClock as clock } from "../../system/clock.ts";
 import { isAlive } from "../../system/processes/process-id.ts";
 import { readCompactManifest } from "./read-manifest.ts";
@@ -46,10 +48,12 @@ export class NbdServer {
   readonly #guests = new Map<string, Attached>();
   /** By digest: those of the guests, and those that were used last. */
   readonly #manifests = new Map<string, Promise<CompactManifest>>();
-  readonly #recent = new RecentValues<CompactManifest>(
-    MAX_RECENT_BYTES,
-    ({ pages, hashes }) => pages.byteLength + hashes.byteLength,
-  );
+  readonly #recent = new LRUCache<string, CompactManifest>({
+    maxSize: MAX_RECENT_BYTES,
+    // A manifest above the limit is kept alone.
+    sizeCalculation: ({ pages, hashes }) =>
+      clamp(pages.byteLength + hashes.byteLength, 1, MAX_RECENT_BYTES),
+  });
   #daemon: { socket: Socket; send: (message: FromServer) => void } | undefined;
   #usedAt = clock.monotonic();
   #reportedWaiting = "";

@@ -5,13 +5,8 @@
 import { hash as computeHash } from "node:crypto";
 import { read } from "node:fs";
 import { open, utimes, type FileHandle } from "node:fs/promises";
-import {
-  CHUNK_SIZE_BYTES,
-  isCachePack,
-  packPath,
-  wholeFilePath,
-  RecentValues,
-} from "../../domain/core.ts";
+import { LRUCache } from "lru-cache";
+import { CHUNK_SIZE_BYTES, isCachePack, packPath, wholeFilePath } from "../../domain/core.ts";
 import { decodeEntry, type ChunkLocation } from "../../formats/packs/entries.ts";
 import {
   BUCKET_BYTES,
@@ -70,7 +65,10 @@ export class StoredChunks {
   readonly #dir: string;
   readonly #locations: RecordLocations;
   /** Metadata is stored deflated, and guests read it in small pieces. By hash. */
-  readonly #inflated = new RecentValues<Buffer>(MAX_INFLATED_BYTES, ({ length }) => length);
+  readonly #inflated = new LRUCache<string, Buffer>({
+    maxSize: MAX_INFLATED_BYTES,
+    sizeCalculation: ({ length }) => Math.max(1, length),
+  });
   readonly #packs = new OpenFiles((pack: number) => this.#openPack(pack));
   readonly #wholeFiles = new OpenFiles((path: string) => open(path, "r"));
   readonly #index = new OpenFiles(async (dir: string) => {

@@ -1,9 +1,10 @@
 /** Hashes the files that travel between nodes, each only once while it stays as it is. */
 import { stat } from "node:fs/promises";
+import { clamp } from "es-toolkit/math";
+import { LRUCache } from "lru-cache";
 import {
   CHUNK_SIZE_BYTES,
   KeyedLock,
-  RecentValues,
   listDataChunks,
   type CheckpointFiles,
   type FileManifest,
@@ -42,10 +43,13 @@ export function createManifestCache(
   deps: ManifestCacheDeps,
 ): Pick<CheckpointFiles, "manifest" | "verify" | "noteIntact"> {
   /** Both by the file's version. A digest outlasts its manifest, which may take megabytes. */
-  const manifests = new RecentValues<FileManifest>(MAX_MANIFEST_BYTES, ({ manifest }) =>
-    Math.max(4_096, manifest.hashes.length),
-  );
-  const digests = new RecentValues<string>(MAX_DIGESTS);
+  const manifests = new LRUCache<string, FileManifest>({
+    maxSize: MAX_MANIFEST_BYTES,
+    // A manifest above the limit is kept alone.
+    sizeCalculation: ({ manifest }) => clamp(manifest.hashes.length, 4_096, MAX_MANIFEST_BYTES),
+  });
+  /** With `max`, the cache would allocate all its entries at once. */
+  const digests = new LRUCache<string, string>({ maxSize: MAX_DIGESTS, sizeCalculation: () => 1 });
   const lock = new KeyedLock();
 
   function remember({ version, sizeBytes }: Examined, found: FileManifest): FileManifest {

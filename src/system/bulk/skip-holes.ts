@@ -1,5 +1,6 @@
 /** A root file system has gigabytes of holes, and reading their zeros takes seconds each time. */
 import { stat } from "node:fs/promises";
+import { LRUCache } from "lru-cache";
 import type { Extent, ReadManifest } from "../../domain/index.ts";
 
 /** Reading so many zeros takes longer than starting the program that finds the holes. */
@@ -12,8 +13,8 @@ export function skipHoles(
   readManifest: ReadManifest,
   listExtents: (path: string) => Promise<Extent[]>,
 ): ReadManifest {
-  /** By a file's version, oldest first. */
-  const lists = new Map<string, Promise<Extent[] | undefined>>();
+  /** By a file's version. */
+  const lists = new LRUCache<string, Promise<Extent[] | undefined>>({ max: MAX_LISTS });
 
   async function findExtents(path: string, isPart: boolean) {
     // The read reports a missing file.
@@ -25,8 +26,6 @@ export function skipHoles(
     const version = [file.dev, file.ino, file.size, file.blocks, file.ctimeNs].join();
     const extents = lists.get(version) ?? list();
     lists.set(version, extents);
-    const [oldest = ""] = lists.keys();
-    if (lists.size > MAX_LISTS) lists.delete(oldest);
     return extents;
   }
 

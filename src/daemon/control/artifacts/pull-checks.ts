@@ -1,5 +1,6 @@
 /** Asks registries whether they still deliver images, and remembers their responses for a while. */
-import { RecentValues, errorText, isAppError, type ArtifactRecord } from "../../../domain/index.ts";
+import { LRUCache } from "lru-cache";
+import { errorText, isAppError, type ArtifactRecord } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { ImageOrigins } from "./image-origins.ts";
 import { toRegistry } from "./repairs.ts";
@@ -16,7 +17,11 @@ export class PullChecks {
   readonly #deps: PullCheckDeps;
   readonly #failureMs: number;
   /** By artifact id, or by a registry that is down. `until` is a monotonic time. */
-  readonly #results = new RecentValues<{ failure: string | undefined; until: number }>(MAX_RESULTS);
+  /** With `max`, the cache would allocate all its entries at once. */
+  readonly #results = new LRUCache<string, { failure: string | undefined; until: number }>({
+    maxSize: MAX_RESULTS,
+    sizeCalculation: () => 1,
+  });
 
   /** @param failureMs how long a failure is remembered */
   constructor(deps: PullCheckDeps, failureMs = KEPT_MS.failure) {

@@ -4,8 +4,8 @@
  * project. A list is only a hint: no start waits for a list, or fails without it.
  */
 import { basename } from "node:path";
+import { LRUCache } from "lru-cache";
 import {
-  RecentValues,
   addStart,
   errorText,
   mergeStartLists,
@@ -59,9 +59,9 @@ interface ListState extends StartListKey {
 
 export class StartLists {
   readonly #deps: StartListDeps;
-  readonly #lists = new RecentValues<ListState>(MAX_REMEMBERED);
+  readonly #lists = new LRUCache<string, ListState>({ max: MAX_REMEMBERED });
   /** The id of each start's list, by the name of the guest's folder. */
-  readonly #starts = new RecentValues<string>(MAX_REMEMBERED);
+  readonly #starts = new LRUCache<string, string>({ max: MAX_REMEMBERED });
   readonly #publications: WorkQueue;
   readonly #uploads: WorkQueue;
 
