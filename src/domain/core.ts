@@ -30,6 +30,7 @@ export * from "./base/limits.ts";
 export * from "./base/request-rules.ts";
 export * from "./base/file-errors.ts";
 export * from "./base/nearest.ts";
+export * from "./base/paths.ts";
 export * from "./image/builtin-image.ts";
 export * from "./image/image-title.ts";
 export * from "./image/local-image.ts";

@@ -40,6 +40,7 @@ export * from "./base/limits.ts";
 export * from "./base/list-order.ts";
 export * from "./base/file-errors.ts";
 export * from "./base/nearest.ts";
+export * from "./base/paths.ts";
 export * from "./base/networks.ts";
 export * from "./base/rendezvous.ts";
 export * from "./base/request-rules.ts";

@@ -2,6 +2,7 @@
  * Finds what a source of a copy names, in a build's context or in a stage. Paths are byte strings
  * without a leading slash; the root is blank.
  */
+import { splitPath } from "../base/paths.ts";
 import { isPattern, joinPath, parseCopyPattern } from "./copy-plan.ts";
 
 export interface SourceNode {
@@ -76,16 +77,7 @@ export async function resolveLinks(
 
 /** Returns the part of a source before `/./`, which marks where the kept folders begin. */
 const findPivot = (source: string): string =>
-  splitSource(source.slice(0, Math.max(0, source.indexOf("/./")))).join("/");
-
-function splitSource(source: string): string[] {
-  const parts: string[] = [];
-  for (const part of source.split("/")) {
-    if (part === "..") parts.pop();
-    else if (part !== "" && part !== ".") parts.push(part);
-  }
-  return parts;
-}
+  splitPath(source.slice(0, Math.max(0, source.indexOf("/./")))).join("/");
 
 /** Lists a folder and all folders below it, without following links. */
 async function withSubfolders(tree: SourceTree, top: SourceMatch): Promise<SourceMatch[]> {
@@ -136,7 +128,7 @@ export async function findSources(
   source: string,
   { parents }: { readonly parents: boolean },
 ): Promise<SourceMatch[]> {
-  const parts = splitSource(source);
+  const parts = splitPath(source);
   let found: SourceMatch[] = [{ path: "", real: "", isFolder: true }];
   for (const [at, part] of parts.entries()) {
     const isLast = at === parts.length - 1;

@@ -1,4 +1,5 @@
 /** The rules of .dockerignore files: which paths a build leaves out. Pure. */
+import { splitPath } from "../base/paths.ts";
 import { ANY_CHARACTER, wildcards, type PatternPart, type Wildcards } from "../base/wildcards.ts";
 
 interface Rule {
@@ -16,16 +17,6 @@ export interface IgnoreResult {
   readonly isIgnored: boolean;
   /** Pass it on for what is in this folder. */
   readonly matches: Matches;
-}
-
-/** Normalises a path: resolves `..`, and removes empty and `.` components. */
-function cleanPath(path: string): string {
-  const parts: string[] = [];
-  for (const part of path.split("/")) {
-    if (part === ".." && parts.length > 0) parts.pop();
-    else if (part !== "" && part !== "." && part !== "..") parts.push(part);
-  }
-  return parts.join("/");
 }
 
 /** The limit of a set keeps brackets that are never closed from taking quadratic time. */
@@ -59,7 +50,7 @@ export class IgnorePatterns {
     this.#rules = lines.flatMap((line) => {
       const written = line.startsWith("#") ? "" : line.trim();
       const isException = written.startsWith("!");
-      const path = cleanPath(isException ? written.slice(1).trim() : written);
+      const path = splitPath(isException ? written.slice(1).trim() : written).join("/");
       if (path === "") return [];
       try {
         const names = (isException ? path.split("/") : []).map((name) =>

@@ -1,5 +1,6 @@
 /** Settings that the steps of a build have made so far, and how later steps see them. Pure. */
 import { withoutUndefined } from "../base/fields.ts";
+import { absolutePath } from "../base/paths.ts";
 import type { BuildStep, BuildTemplateRequest } from "./build-steps.ts";
 import { DEFAULT_VARIABLES, expandVariables } from "./expand.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
@@ -31,17 +32,6 @@ export const initialStepContext = ({ env, user, working_dir }: ImageConfig): Ste
 /** Replaces the variables that a step sees. @throws AppError invalid_request */
 export const expandText = (text: string, { env, args }: Pick<StepContext, "env" | "args">) =>
   expandVariables(text, (name) => env.get(name) ?? args.get(name) ?? DEFAULT_VARIABLES.get(name));
-
-/** Completes a path, which may be relative to a folder. The result has no trailing slash. */
-export function absolutePath(folder: string, path: string): string {
-  const parts: string[] = [];
-  const whole = path.startsWith("/") ? path : `${folder}/${path}`;
-  for (const part of whole.split("/")) {
-    if (part === "..") parts.pop();
-    else if (part !== "" && part !== ".") parts.push(part);
-  }
-  return `/${parts.join("/")}`;
-}
 
 function withValues(
   context: StepContext,

@@ -1,5 +1,6 @@
 /** Turns an image and its options into a start request, for `run`, docker-api, MCP and the page. */
 import { AppError } from "../base/errors.ts";
+import { absolutePath } from "../base/paths.ts";
 import { fromDockerHealthCheck } from "../guest/commands/docker-health.ts";
 import type { DockerHealthCheck } from "../guest/commands/health-check.ts";
 import type { MainRequest } from "../guest/commands/main-command.ts";
@@ -41,14 +42,7 @@ export interface ContainerOptions extends Pick<RunSandboxRequest, "cpus" | "memo
 const KERNEL_FOLDER = /^\/(proc|sys|dev)(\/|$)/;
 
 /** Images may name a VOLUME as `data` or `/data/`. */
-function normalizePath(path: string): string {
-  const parts: string[] = [];
-  for (const part of path.split("/")) {
-    if (part === "..") parts.pop();
-    else if (part !== "" && part !== ".") parts.push(part);
-  }
-  return `/${parts.join("/")}`;
-}
+const normalizePath = (path: string): string => absolutePath("/", path);
 
 function listVolumes(image: ContainerImage | undefined, options: ContainerOptions) {
   const { volumes = [], anonymousVolumes } = options;

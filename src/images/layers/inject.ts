@@ -6,6 +6,7 @@
  * New files belong to root, with mode 0644 (the agent 0755) and the epoch as their time, so that
  * builds are reproducible. An existing certificate bundle keeps its time, owner and attributes.
  */
+import { splitPath } from "../../domain/core.ts";
 import type { InjectInputs, InjectResult } from "../../domain/index.ts";
 import type { CaCertificate } from "./ca.ts";
 import type { LayerLimits } from "../../formats/tar/limits.ts";
@@ -177,15 +178,8 @@ function directoryPath(directory: DirectoryRef): string[] {
  * Resolves a symlink's target relative to its real directory; `..` stops at the root. Components
  * before a `..` are not checked for symlinks, because such links practically don't occur.
  */
-function lexicalJoin(base: readonly string[], target: string): string[] {
-  const parts = [...base];
-  for (const part of target.split("/")) {
-    if (part === "" || part === ".") continue;
-    if (part === "..") parts.pop();
-    else parts.push(part);
-  }
-  return parts;
-}
+const lexicalJoin = (base: readonly string[], target: string): string[] =>
+  splitPath([...base, target].join("/"));
 
 const unusable = (path: string) =>
   imageError("parent_not_directory", `/${path} cannot be written into the image`, { path });

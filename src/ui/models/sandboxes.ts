@@ -1,5 +1,6 @@
 /** Texts, filters and addresses of sandboxes. Pure. */
 import {
+  absolutePath,
   SANDBOX_STATUSES,
   endText,
   findDeadline,
@@ -213,14 +214,7 @@ export const within = (folder: string, name: string): string =>
   `${folder === "/" ? "" : folder}/${name}`;
 
 /** An absolute path without `.`, `..` and repeated slashes. */
-export function cleanPath(text: string | undefined): string {
-  const parts: string[] = [];
-  for (const part of (text ?? "").split("/")) {
-    if (part === "..") parts.pop();
-    else if (part !== "" && part !== ".") parts.push(part);
-  }
-  return `/${parts.join("/")}`;
-}
+export const cleanPath = (text = ""): string => absolutePath("/", text);
 
 /** `drwxr-xr-x` as `ls` shows it. */
 export function modeText(mode: number, isFolder: boolean): string {
