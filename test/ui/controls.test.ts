@@ -145,7 +145,7 @@ test("a form's command follows what is typed, as the server would write it", asy
   });
   await page.getByLabel("No internet").check();
   const expected =
-    String.raw`templatecenter run -d -i -P --timeout soon --env 'A=it'\''s' --env B=2 --network shop ` +
+    `templatecenter run -d -i -P --timeout soon --env 'A=it'"'"'s' --env B=2 --network shop ` +
     "--no-allow-internet-access --http 'deny *' debian:13 sh -c 'echo $A'";
   expect(await command()).toBe(expected);
   expect(await page.locator("[data-copy]").getAttribute("data-copy")).toBe(expected);

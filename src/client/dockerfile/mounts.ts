@@ -2,7 +2,7 @@
  * `RUN --mount`: the mount's content is moved to the target before the step, and away after it. The
  * target's previous content is then restored.
  */
-import { STAGING_DIR, withoutVariables } from "../../domain/core.ts";
+import { STAGING_DIR, withoutVariables, shellWord } from "../../domain/core.ts";
 import { posix } from "node:path";
 import { type SecretUse, toSecretVariable } from "../../domain/index.ts";
 import { mountCopy, type ResolveStage } from "./copy.ts";
@@ -86,8 +86,6 @@ function readMount(
   return { type, target: posix.normalize(target).replace(/\/$/, ""), options };
 }
 
-const quoted = (text: string): string => `'${text.replaceAll("'", String.raw`'\''`)}'`;
-
 const FUNCTIONS = `
 set -e
 W=$PWD
@@ -140,16 +138,16 @@ const toSecretUse = ({ options }: Mount): SecretUse => {
 
 function putLines(mount: Mount, number: number): string {
   const { type, target, options } = mount;
-  const put = `put ${number} ${quoted(target)}\n`;
+  const put = `put ${number} ${shellWord(target)}\n`;
   if (type === "bind") return put;
   const made = `"$H/m${number}"`;
   const mode = options.get("mode") ?? { tmpfs: "1777", cache: "0755", secret: "0400" }[type];
   const owner = `${options.get("uid") ?? "0"}:${options.get("gid") ?? "0"}`;
   const make =
     type === "secret" ? `printf %s "$${toSecretVariable(toSecretUse(mount))}" >` : "mkdir";
-  const create = `${make} ${made}; chown ${quoted(owner)} ${made}; chmod ${quoted(mode)} ${made}`;
+  const create = `${make} ${made}; chown ${shellWord(owner)} ${made}; chmod ${shellWord(mode)} ${made}`;
   if (type !== "cache") return `${create}\n${put}`;
-  const kept = `"$H"/${quoted(keptAs(mount))}`;
+  const kept = `"$H"/${shellWord(keptAs(mount))}`;
   return `if [ -d ${kept} ]; then mv ${kept} ${made}; else ${create}; fi\n${put}`;
 }
 
@@ -195,7 +193,7 @@ export function mountSteps(
     ];
   });
   const takes = mounts
-    .map((one, number) => `take ${number} ${quoted(one.target)} ${quoted(keptAs(one))}\n`)
+    .map((one, number) => `take ${number} ${shellWord(one.target)} ${shellWord(keptAs(one))}\n`)
     .toReversed();
   const end = 'rmdir "$H" 2>/dev/null || :';
   return {

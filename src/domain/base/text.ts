@@ -144,8 +144,7 @@ function isEscaped(text: string, at: number): boolean {
 }
 
 /** Quotes one word of a POSIX shell command if necessary. */
-export const shellWord = (text: string): string =>
-  /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+export { quote as shellWord } from "shlex";
 
 /** Reports whether one of the fields contains the wanted text, in any case. */
 export const hasText = (wanted: string, ...fields: readonly (string | undefined)[]): boolean =>

@@ -120,7 +120,9 @@
 
   // A form's command follows its inputs, by the rules of toCommand in models/inputs.ts.
   const quote = (text) =>
-    /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+    /^[\w@%+=:,./-]+$/.test(text)
+      ? text
+      : `'${text.replaceAll(/'+/g, `'"$&"'`)}'`.replaceAll(/^''|''$/g, "");
   const wordsOf = ({ type, checked, value, dataset: { flag, blank, verbatim } }) => {
     if (type === "checkbox") return checked ? [flag] : [];
     const lines = (value.trim() || blank).split("\n").map((line) => line.trim());

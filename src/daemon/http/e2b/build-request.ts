@@ -7,6 +7,7 @@ import {
   isPattern,
   type BuildStep,
   type BuildTemplateRequest,
+  shellWord,
 } from "../../../domain/index.ts";
 import { notOffered, rejectUnknownFields } from "./body.ts";
 
@@ -65,8 +66,6 @@ const pathIn = ({ user, folder = homeFolder(user) }: RunAs, path: string): strin
     path === "~" || path.startsWith("~/") ? homeFolder(user) + path.slice(1) : path,
   );
 
-const quoted = (argv: string): string => `'${argv.replaceAll("'", "'\\''")}'`;
-
 const LOGIN =
   'if [ -x /bin/bash ]; then exec /bin/bash -l -c "$0"; fi; ' +
   '[ ! -r /etc/profile ] || . /etc/profile; eval "$0"';
@@ -83,7 +82,7 @@ export const withoutLoginShell = (line: string): string =>
   line.replace(`/bin/sh -c cd; ${LOGIN} `, "").replace(`/bin/sh -c ${LOGIN} `, "");
 
 const toShellText = (command: string, runAs: RunAs): string =>
-  `exec /bin/sh -c ${quoted(scriptIn(runAs))} ${quoted(command)}`;
+  `exec /bin/sh -c ${shellWord(scriptIn(runAs))} ${shellWord(command)}`;
 
 const hex = (port: string): string => Number(port).toString(16).toUpperCase().padStart(4, "0");
 

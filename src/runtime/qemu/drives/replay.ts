@@ -6,6 +6,7 @@
 import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, Log } from "../../../domain/index.ts";
+import { shellWord } from "../../../domain/index.ts";
 import { findProgram } from "../../../system/programs.ts";
 import { createDiskFolder, type Disk } from "../../disk/disk-folder.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";
@@ -56,8 +57,6 @@ interface CopiedVolume {
   readonly paths: readonly string[];
 }
 
-const quote = (word: string): string => `'${word.replaceAll("'", "'\\''")}'`;
-
 /** The program runs inside the filesystem, so that absolute links on a path stay there. */
 function toCopyCommand(volumes: readonly CopiedVolume[]): string {
   if (volumes.length === 0) return "true";
@@ -69,7 +68,7 @@ function toCopyCommand(volumes: readonly CopiedVolume[]): string {
   const copies = volumes
     .flatMap(({ paths }, slot) => paths.map((path) => ({ path, slot })))
     .sort((a, b) => a.path.length - b.path.length)
-    .map(({ path, slot }) => `copy-out ${slot} ${quote(path)}`);
+    .map(({ path, slot }) => `copy-out ${slot} ${shellWord(path)}`);
   return [
     "mkdir -p /sys /image/dev",
     "mount -t sysfs sys /sys",

@@ -218,9 +218,9 @@ RUN --mount=type=bind,target=. --mount=type=cache,target=/go/pkg/mod \\
       "3 workdir /src",
       "4 files . to /.templatecenter-build/m0",
       "4 copy tools:/bin/x to /.templatecenter-build/m2",
-      expect.stringContaining("put 0 '.'"),
+      expect.stringContaining("put 0 .\n"),
       "4 run go build",
-      expect.stringContaining("take 1 '/go/pkg/mod' 'c-%2Fgo%2Fpkg%2Fmod'"),
+      expect.stringContaining("take 1 /go/pkg/mod c-%2Fgo%2Fpkg%2Fmod\n"),
       "2 run rm -rf /.templatecenter-build",
     ]);
   });
@@ -263,7 +263,7 @@ ENV ROUTE=/up
     expect(plan.stages[1]?.steps.slice(0, 3)).toMatchObject([
       { sources: ["/opt/a=b/"] },
       { sources: ["a=b.conf"], mode: "600", inline: [{ content: "/opt/a=b\n" }] },
-      { words: ["/bin/sh", "-c", expect.stringContaining("put 0 '/opt/a=b/cache'")] },
+      { words: ["/bin/sh", "-c", expect.stringContaining("put 0 /opt/a=b/cache")] },
     ]);
     expect(plan).toMatchObject({
       image_changes: { labels: { tool: "/opt/a=b" }, exposed_ports: [8123] },

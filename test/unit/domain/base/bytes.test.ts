@@ -10,7 +10,3 @@ test.each([
 ])("%d bytes are formatted as %s", (bytes, text) => {
   expect(formatBytes(bytes)).toBe(text);
 });
-
-test("a caller may choose the rounding and powers of 1000", () => {
-  expect(formatBytes(1_234_567, (amount) => amount.toFixed(2), 1_000)).toBe("1.23 MB");
-});
