@@ -1,4 +1,5 @@
 /** Writes usage as CSV (RFC 4180). */
+import { stringify } from "csv-stringify/sync";
 
 export const USAGE_COUNTERS = [
   "sandbox_seconds",
@@ -22,17 +23,15 @@ const MONTH = "jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec";
 const NOT_TEXT = new RegExp(`^[^a-z]|^(true|false)$|^(${MONTH})[a-z]*-?\\d[\\d-]*$`, "i");
 
 /** A leading apostrophe makes a spreadsheet keep the text. No project's name has one. */
-const textCell = (text: string): string =>
-  `"${NOT_TEXT.test(text) ? "'" : ""}${text.replaceAll('"', '""')}"`;
+const textCell = (text: string) => ({
+  value: NOT_TEXT.test(text) ? `'${text}` : text,
+  quoted_string: true,
+});
 
 export const usageCsv = (rows: readonly Row[]): string =>
-  [
-    ["project", "period_start", ...USAGE_COUNTERS],
-    ...rows.map((row) => [
-      textCell(row.project),
-      row.period_start,
-      ...USAGE_COUNTERS.map((name) => row[name]),
-    ]),
-  ]
-    .map((cells) => `${cells.join(",")}\r\n`)
-    .join("");
+  stringify([...rows], {
+    header: true,
+    columns: ["project", "period_start", ...USAGE_COUNTERS],
+    record_delimiter: "windows",
+    cast: { string: (text, { column }) => (column === "project" ? textCell(text) : text) },
+  });

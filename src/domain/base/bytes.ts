@@ -1,22 +1,14 @@
-const UNITS = {
-  1_024: ["B", "KiB", "MiB", "GiB", "TiB", "PiB"],
-  1_000: ["B", "kB", "MB", "GB", "TB"],
-} as const;
+const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
 /**
- * Formats a number of bytes in the largest unit that fits.
- * @param round formats an amount of a unit above bytes; one decimal by default
+ * Formats a number of bytes in the largest unit that fits, rounded to one decimal. pretty-bytes
+ * would cut the decimal off, and load the locale's data in each command.
  */
-export function formatBytes(
-  bytes: number,
-  round = (amount: number): string => amount.toFixed(1),
-  base: keyof typeof UNITS = 1_024,
-): string {
-  const units = UNITS[base];
+export function formatBytes(bytes: number): string {
   let amount = bytes;
   let at = 0;
-  for (; amount >= base && at < units.length - 1; at++) amount /= base;
-  return `${at === 0 ? Math.round(amount) : round(amount)} ${units[at] ?? ""}`;
+  for (; amount >= 1_024 && at < UNITS.length - 1; at++) amount /= 1_024;
+  return `${at === 0 ? Math.round(amount) : amount.toFixed(1)} ${UNITS[at] ?? ""}`;
 }
 
 /**

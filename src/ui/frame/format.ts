@@ -1,18 +1,14 @@
 /** Formats numbers, sizes and times for people. Pure: `now` is always a parameter. */
-import { formatBytes } from "../../domain/index.ts";
+import prettyBytes from "pretty-bytes";
 
-/** Rounds to three significant digits, without trailing zeros. */
-const threeDigits = (amount: number): string =>
-  String(Number(amount.toFixed(amount >= 100 ? 0 : amount >= 10 ? 1 : 2)));
-
-/** Formats stored sizes in powers of 1024. */
+/** Formats stored sizes in powers of 1024, with three significant digits. */
 export const formatSize = (bytes: number): string =>
-  Number.isFinite(bytes) && bytes >= 0 ? formatBytes(bytes, threeDigits) : "–";
+  Number.isFinite(bytes) && bytes >= 0 ? prettyBytes(Math.round(bytes), { binary: true }) : "–";
 
 /** Formats transfer rates in powers of 1000, as whole numbers from 10 upwards. */
 export function formatRate(bytesPerSecond: number): string {
   if (!Number.isFinite(bytesPerSecond) || bytesPerSecond <= 0) return "";
-  const [number = "0", unit = "B"] = formatBytes(bytesPerSecond, threeDigits, 1_000).split(" ");
+  const [number = "0", unit = "B"] = prettyBytes(Math.round(bytesPerSecond)).split(" ");
   const value = Number(number);
   return `${value >= 10 ? Math.round(value) : Number(value.toFixed(1))} ${unit}/s`;
 }

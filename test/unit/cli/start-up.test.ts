@@ -15,7 +15,13 @@ test("the executable starts without schemas, the service and the work of large c
       else if (!name.startsWith("node:")) packages.add(name);
     }
   }
-  expect([...packages].sort()).toEqual(["commander", "eventsource-parser"]);
+  expect([...packages].sort()).toEqual([
+    "commander",
+    "csv-stringify/sync",
+    "eventsource-parser",
+    "fastest-levenshtein",
+    "shlex",
+  ]);
   const lazy =
     /^(daemon\/(control|http|start)|client\/(dockerfile|docker-api|mcp))\/|\/(run-command|views)\.ts$/;
   expect(

@@ -17,6 +17,10 @@ test("other names stay as they are", () => {
   ).toEqual(['"acme"', '"marketing"', '"team-1"', '""', '"a""b,c"']);
 });
 
+test("a report without rows has its header, whose names have no quotes", () => {
+  expect(usageCsv([])).toMatch(/^project,period_start,sandbox_seconds,[a-z_,]+\r\n$/);
+});
+
 test("periods begin in UTC", () => {
   const hour = "2026-03-31T23:00:00.000Z";
   expect(
