@@ -25,3 +25,18 @@ test("an address is found in a list of networks in each of its spellings", () =>
   const others = ["10.2.0.1", "fd00::8", "example.com"];
   expect(others.filter((address) => isAddressIn(address, networks))).toEqual([]);
 });
+
+test.each([
+  "010.0.0.1",
+  "0x7f.0.0.1",
+  "127.1",
+  "2130706433",
+  "::ffff:010.0.0.1",
+  "::ffff:0x7f.0.0.1",
+])("%s is no address, although some programs read it as one", (text) =>
+  expect(classifyAddress(text)).toBeUndefined(),
+);
+
+test("an IPv6 address that only ends in an IPv4 address does not stand for that address", () => {
+  expect(classifyAddress("::8.8.8.8")).toBe("reserved");
+});
