@@ -19,7 +19,7 @@ function parseSecret(bytes: Uint8Array, path: string): string {
   try {
     text = decodeText(bytes, path);
   } catch {
-    // The decoder's error quotes a byte.
+    // This error also says how to make a secret.
     throw invalid(path, "is no text in UTF-8, or in UTF-16 with a byte-order mark");
   }
   const lines = text.split(/[\r\n]/).map(visibleText);

@@ -1,41 +1,14 @@
 /** Text in files and requests as people save it: with or without a byte-order mark, LF or CRLF. */
 import { AppError, type ErrorCode } from "./errors.ts";
 
-/** Byte-order marks, longest first: that of UTF-16 begins that of UTF-32. */
-const MARKS = [
-  { mark: [0xff, 0xfe, 0, 0], name: "UTF-32", decode: undefined },
-  { mark: [0, 0, 0xfe, 0xff], name: "UTF-32", decode: undefined },
-  { mark: [0xef, 0xbb, 0xbf], name: "UTF-8", decode: "utf-8" },
-  { mark: [0xff, 0xfe], name: "UTF-16", decode: "utf-16le" },
-  { mark: [0xfe, 0xff], name: "UTF-16", decode: "utf-16be" },
-] as const;
-
 /** A decoder with `fatal` begins anew after each text and each error. */
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
-/** The line and the first byte that UTF-8 does not have, for a message that can be acted on. */
-function firstWrong(bytes: Uint8Array): string {
-  let whole = 0;
-  for (let end = bytes.length; whole < end;) {
-    const middle = Math.ceil((whole + end) / 2);
-    // With `stream` a character that is cut at the end is no error.
-    try {
-      new TextDecoder("utf-8", { fatal: true }).decode(bytes.subarray(0, middle), { stream: true });
-      whole = middle;
-    } catch {
-      end = middle - 1;
-    }
-  }
-  // The decoder fails after the first bytes of an incomplete character: report that character's
-  // first byte.
-  let begin = whole - 1;
-  while (begin >= 0 && ((bytes[begin] ?? 0) & 0xc0) === 0x80) begin--;
-  const lead = bytes[begin] ?? 0;
-  const length = lead < 0xc0 ? 1 : lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : 4;
-  if (whole < bytes.length && whole - begin < length) whole = begin;
-  const line = bytes.subarray(0, whole).reduce((sum, byte) => sum + Number(byte === 10), 1);
-  const byte = bytes[whole]?.toString(16).padStart(2, "0");
-  return byte === undefined ? "ends within a character" : `has the byte 0x${byte} in line ${line}`;
+/** UTF-16 must declare itself with a byte-order mark. */
+function chooseDecoder([first, second]: Uint8Array) {
+  if (first === 0xff && second === 0xfe) return new TextDecoder("utf-16le", { fatal: true });
+  if (first === 0xfe && second === 0xff) return new TextDecoder("utf-16be", { fatal: true });
+  return UTF8;
 }
 
 /**
@@ -50,18 +23,20 @@ export function decodeText(
   subject: string,
   code: ErrorCode = "invalid_request",
 ): string {
-  const refuse = (detail: string): never => {
-    throw new AppError(code, `${subject} ${detail}; save it as UTF-8`);
-  };
-  const marked = MARKS.find(({ mark }) => mark.every((byte, at) => bytes[at] === byte));
-  if (marked !== undefined && marked.decode === undefined) refuse(`is ${marked.name}`);
-  if (marked === undefined && bytes.includes(0)) refuse("is UTF-16 or no text");
-  const encoding = marked?.decode ?? "utf-8";
+  const refusal = () =>
+    new AppError(
+      code,
+      `${subject} is not text in UTF-8, or in UTF-16 with a byte-order mark; save it as UTF-8`,
+    );
+  let text: string;
   try {
-    return (encoding === "utf-8" ? UTF8 : new TextDecoder(encoding, { fatal: true })).decode(bytes);
+    text = chooseDecoder(bytes).decode(bytes);
   } catch {
-    return refuse(encoding === "utf-8" ? `is not UTF-8: it ${firstWrong(bytes)}` : "is cut UTF-16");
+    throw refusal();
   }
+  // UTF-32, and UTF-16 without a mark, decode without an error, but with zeros between the letters.
+  if (text.includes("\0")) throw refusal();
+  return text;
 }
 
 /** Characters without a width, which come along when text is copied from a page or a mail. */

@@ -85,7 +85,7 @@ describe.each([
     async (path) => {
       const sent = await send(path, Buffer.from(text, "latin1"), key("latin"));
       expect(sent.status).toBe(400);
-      expect(sent.text).toContain("the byte 0xf6 in line 5");
+      expect(sent.text).toContain("is not text in UTF-8");
     },
   );
 });

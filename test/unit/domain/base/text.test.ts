@@ -26,15 +26,15 @@ describe("text as people save it", () => {
   });
 
   test.each([
-    ["Windows-1252", Buffer.from("a = 1\nb = K\xf6ln", "latin1"), "0xf6 in line 2"],
-    ["a stray byte", Buffer.from("a\n\nK\xc3 n", "latin1"), "0xc3 in line 3"],
-    ["a stray byte after letters", Buffer.from("Kö\xe4x", "latin1"), "0xf6 in line 1"],
-    ["a cut character", Buffer.from("Kö").subarray(0, 2), "ends within a character"],
-    ["UTF-16 without a mark", Buffer.from(TEXT, "utf16le"), "UTF-16"],
-    ["UTF-32", Buffer.from([0xff, 0xfe, 0, 0, 65, 0, 0, 0]), "UTF-32"],
-    ["half a UTF-16 character", Buffer.from([0xff, 0xfe, 65]), "cut UTF-16"],
-  ])("%s is refused by name", (_name, bytes, detail) => {
-    expect(() => decodeText(bytes, "the file")).toThrow(detail);
+    ["Windows-1252", Buffer.from("a = 1\nb = K\xf6ln", "latin1")],
+    ["a stray byte", Buffer.from("a\n\nK\xc3 n", "latin1")],
+    ["a stray byte after letters", Buffer.from("Kö\xe4x", "latin1")],
+    ["a cut character", Buffer.from("Kö").subarray(0, 2)],
+    ["UTF-16 without a mark", Buffer.from(TEXT, "utf16le")],
+    ["UTF-32", Buffer.from([0xff, 0xfe, 0, 0, 65, 0, 0, 0])],
+    ["big-endian UTF-32", Buffer.from([0, 0, 0xfe, 0xff, 0, 0, 0, 65])],
+    ["half a UTF-16 character", Buffer.from([0xff, 0xfe, 65])],
+  ])("%s is refused", (_name, bytes) => {
     expect(() => decodeText(bytes, "the file")).toThrow(/^the file .*; save it as UTF-8$/);
   });
 });
