@@ -104,7 +104,8 @@ async function* gunzip(source: Source, ignoresTail: boolean): AsyncGenerator<Buf
     stream.destroy();
     await fed;
   }
-  if (stream.bytesWritten < compressed && !ignoresTail) throw trailingData();
+  if (stream.bytesWritten < compressed && !ignoresTail)
+    throw imageError("compressed_trailing_data", "other bytes follow the gzip data");
 }
 
 /**
@@ -145,11 +146,8 @@ async function* onePieceATurn(stream: Transform): AsyncGenerator<Buffer> {
   }
 }
 
-export const trailingData = (): Error =>
-  imageError("compressed_trailing_data", "other bytes follow the gzip data");
-
 /** Converts an error of zlib to `image_refused`. Other errors stay as they are. */
-export function gunzipError(error: unknown): unknown {
+function gunzipError(error: unknown): unknown {
   const code = error instanceof Error ? (error as NodeJS.ErrnoException).code : undefined;
   if (code?.startsWith("Z_") !== true) return error;
   return code === "Z_BUF_ERROR"

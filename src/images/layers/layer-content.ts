@@ -5,7 +5,6 @@ import { AppError } from "../../domain/core.ts";
 import { sniffCompression } from "../../formats/compression/compression.ts";
 import { asBuffer, decompress, peek } from "../../formats/compression/decompress.ts";
 import { verifyStream } from "../../formats/oci/digest.ts";
-import { canInflateInPlace, inflateInPlace } from "../../formats/compression/inflate.ts";
 import { copies, evenPieces, type Lend } from "../../formats/compression/pieces.ts";
 
 /** The needed fields of a layer's descriptor. An empty digest or diffId is not checked. */
@@ -60,7 +59,6 @@ async function decoded(blob: Source, lend: Lend): Promise<Source> {
   const { head, rest } = await peek(blob);
   const found = sniffCompression(head) ?? "none";
   if (found === "none") return rest;
-  if (found === "gzip" && canInflateInPlace()) return inflateInPlace(rest, lend);
   const content = decompress(copies(rest));
   // The output of a program arrives in pieces that depend on timing.
   return found === "xz" || found === "bzip2" ? evenPieces(content, lend) : content;
