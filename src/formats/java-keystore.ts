@@ -1,5 +1,16 @@
 /** Adds trusted certificates to Java's key stores: JKS, and PKCS #12 without a password. */
 import { createHash } from "node:crypto";
+import {
+  BmpString,
+  Constructed,
+  Integer,
+  ObjectIdentifier,
+  OctetString,
+  Sequence,
+  Set as SetOf,
+  fromDER,
+  type AsnType,
+} from "asn1js";
 
 const JKS = { start: Buffer.from("feedfeed00000002", "hex"), countAt: 8, digestBytes: 20 };
 const JKS_TRUSTED_CERTIFICATE = 2;
@@ -9,17 +20,18 @@ const JKS_DIGEST_PREFIX = Buffer.concat([
   Buffer.from("Mighty Aphrodite"),
 ]);
 
-const TAG = { octets: 0x04, oid: 0x06, bmpString: 0x1e, sequence: 0x30, set: 0x31, zero: 0xa0 };
-/** The content of each object identifier, in hexadecimal. */
 const OID = {
-  data: "2a864886f70d010701",
-  certificateBag: "2a864886f70d010c0a0103",
-  x509: "2a864886f70d01091601",
-  friendlyName: "2a864886f70d010914",
+  data: "1.2.840.113549.1.7.1",
+  certificateBag: "1.2.840.113549.1.12.10.1.3",
+  x509: "1.2.840.113549.1.9.22.1",
+  friendlyName: "1.2.840.113549.1.9.20",
   /** Java trusts only certificates with this attribute. */
-  trustedKeyUsage: "6086480186f966adca7b0101",
-  anyUsage: "551d2500",
+  trustedKeyUsage: "2.16.840.1.113894.746875.1.1",
+  anyUsage: "2.5.29.37.0",
 };
+const PKCS12_VERSION = 3;
+/** The tag `[0]`. */
+const EXPLICIT_ZERO = { tagClass: 3, tagNumber: 0 };
 
 function toBytes(value: number, width: number): Buffer {
   const bytes = Buffer.alloc(width);
@@ -59,47 +71,43 @@ function extendJks(store: Buffer, certificate: Buffer): Buffer | undefined {
     : undefined;
 }
 
-/** Encodes one element in DER. */
-function wrap(tag: number, ...parts: Buffer[]): Buffer {
-  const content = Buffer.concat(parts);
-  if (content.length < 0x80) return Buffer.concat([Buffer.of(tag, content.length), content]);
-  const width = Math.ceil(content.length.toString(16).length / 2);
-  return Buffer.concat([Buffer.of(tag, 0x80 | width), toBytes(content.length, width), content]);
+const sequence = (...value: AsnType[]) => new Sequence({ value });
+const set = (...value: AsnType[]) => new SetOf({ value });
+const explicit = (...value: AsnType[]) => new Constructed({ idBlock: EXPLICIT_ZERO, value });
+const oid = (name: keyof typeof OID) => new ObjectIdentifier({ value: OID[name] });
+const wrapTyped = (type: keyof typeof OID, valueHex: ArrayBuffer | Uint8Array) =>
+  sequence(oid(type), explicit(new OctetString({ valueHex })));
+
+/** RFC 7292. A store with a password has a third element, its MAC. */
+const formatPkcs12 = (safes: ArrayBuffer | Uint8Array): Buffer =>
+  Buffer.from(sequence(new Integer({ value: PKCS12_VERSION }), wrapTyped("data", safes)).toBER());
+
+const listParts = (element: AsnType | undefined): AsnType[] =>
+  element instanceof Constructed ? element.valueBlock.value : [];
+
+/** Undefined unless the store is exactly what `formatPkcs12` makes of its safes. */
+function readSafes(store: Buffer): AsnType[] | undefined {
+  const [, data] = listParts(fromDER(store).result);
+  const [octets] = listParts(listParts(data)[1]);
+  if (!(octets instanceof OctetString)) return undefined;
+  const content = octets.valueBlock.valueHexView;
+  if (!formatPkcs12(content).equals(store)) return undefined;
+  const { offset, result } = fromDER(content);
+  return offset >= 0 && result instanceof Sequence ? listParts(result) : undefined;
 }
 
-/** Undefined unless the bytes are exactly one element with that tag, which begins with `prefix`. */
-function unwrap(bytes: Buffer | undefined, tag: number, prefix: Buffer = Buffer.alloc(0)) {
-  const [found, first = 0] = bytes ?? [];
-  const width = first < 0x80 ? 0 : first - 0x80;
-  if (bytes === undefined || found !== tag || width > 4 || bytes.length < 2 + width)
-    return undefined;
-  const content = bytes.subarray(2 + width);
-  const isWhole = content.length === (width === 0 ? first : bytes.readUIntBE(2, width));
-  const hasPrefix = content.subarray(0, prefix.length).equals(prefix);
-  return isWhole && hasPrefix ? content.subarray(prefix.length) : undefined;
-}
-
-const oid = (name: keyof typeof OID): Buffer => wrap(TAG.oid, Buffer.from(OID[name], "hex"));
-const wrapTyped = (type: keyof typeof OID, content: Buffer): Buffer =>
-  wrap(TAG.sequence, oid(type), wrap(TAG.zero, wrap(TAG.octets, content)));
-
-/** RFC 7292. A store with a password has a third element, its MAC, and is not recognized. */
 function extendPkcs12(store: Buffer, certificate: Buffer): Buffer | undefined {
-  const version = Buffer.of(2, 1, 3);
-  const data = unwrap(unwrap(store, TAG.sequence, version), TAG.sequence, oid("data"));
-  const safes = unwrap(unwrap(unwrap(data, TAG.zero), TAG.octets), TAG.sequence);
+  const safes = readSafes(store);
   if (safes === undefined) return undefined;
-  const attribute = (name: keyof typeof OID, value: Buffer) =>
-    wrap(TAG.sequence, oid(name), wrap(TAG.set, value));
-  const alias = wrap(TAG.bmpString, Buffer.from(toAlias(certificate), "utf16le").swap16());
-  const bag = wrap(
-    TAG.sequence,
+  const bag = sequence(
     oid("certificateBag"),
-    wrap(TAG.zero, wrapTyped("x509", certificate)),
-    wrap(TAG.set, attribute("trustedKeyUsage", oid("anyUsage")), attribute("friendlyName", alias)),
+    explicit(wrapTyped("x509", certificate)),
+    set(
+      sequence(oid("trustedKeyUsage"), set(oid("anyUsage"))),
+      sequence(oid("friendlyName"), set(new BmpString({ value: toAlias(certificate) }))),
+    ),
   );
-  const added = wrapTyped("data", wrap(TAG.sequence, bag));
-  return wrap(TAG.sequence, version, wrapTyped("data", wrap(TAG.sequence, safes, added)));
+  return formatPkcs12(sequence(...safes, wrapTyped("data", sequence(bag).toBER())).toBER());
 }
 
 /** @returns each certificate once, in DER */

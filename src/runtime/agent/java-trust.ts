@@ -1,7 +1,6 @@
 /** Gives authorities to a guest's Java, which reads neither the system's bundle nor a variable. */
 import { constants } from "node:os";
 import { type GuestTrust, JAVA_TRUST_STORE, createLinkResolver } from "../../domain/index.ts";
-import { createKeyStore, extendKeyStore } from "../../formats/java-keystore.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
@@ -62,11 +61,19 @@ async function findStores(
   return resolveAll([...ofHomes, ...ofSystem]);
 }
 
-const extendStore = (store: Buffer, certificates: readonly string[]): Buffer | undefined =>
-  certificates.reduce<Buffer | undefined>(
-    (bytes, one) => bytes && extendKeyStore(bytes, one),
+/** Most guests have no Java, and their workers need no reader of ASN.1. */
+const loadKeyStores = () => import("../../formats/java-keystore.ts");
+
+async function extendStore(
+  store: Buffer,
+  certificates: readonly string[],
+): Promise<Buffer | undefined> {
+  const { extendKeyStore } = await loadKeyStores();
+  return certificates.reduce<Buffer | undefined>(
+    (bytes, certificate) => bytes && extendKeyStore(bytes, certificate),
     store,
   );
+}
 
 /** A store that cannot be changed stays as it is, which affects only that Java's requests. */
 export async function extendJavaStores(
@@ -76,7 +83,7 @@ export async function extendJavaStores(
 ): Promise<void> {
   for (const path of await findStores(connection, trust)) {
     const file = await readSmallFile(connection, path, MAX_STORE_BYTES);
-    const extended = file && extendStore(file.bytes, certificates);
+    const extended = file && (await extendStore(file.bytes, certificates));
     if (file === undefined || extended === undefined || extended === file.bytes) continue;
     if ((await selectOnRootDisk(connection, [path])).length === 0) continue;
     // Neither a running Java nor a full disk may find half a store.
@@ -102,7 +109,8 @@ export async function writeJavaStore(
 ): Promise<void> {
   const [path] = await findStores(connection, trust);
   const file = path === undefined ? path : await readSmallFile(connection, path, MAX_STORE_BYTES);
-  const store = (file && extendStore(file.bytes, certificates)) ?? createKeyStore(bundle);
+  const extended = file && (await extendStore(file.bytes, certificates));
+  const store = extended ?? (await loadKeyStores()).createKeyStore(bundle);
   const error = await writeBytes(connection, JAVA_TRUST_STORE, store);
   if (error !== 0) throw fileError(JAVA_TRUST_STORE, error);
 }

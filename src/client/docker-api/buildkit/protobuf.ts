@@ -1,4 +1,5 @@
 /** The wire format of Protocol Buffers, by field numbers. BuildKit's messages need only two types. */
+import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 
 type Value = number | string | Buffer | Fields;
 /** An array is a repeated field, and an object a message. */
@@ -6,33 +7,23 @@ export interface Fields {
   readonly [field: number]: Value | Value[] | undefined;
 }
 
-const [VARINT, DELIMITED] = [0, 2];
-const FIXED_BYTES: Readonly<Record<number, number>> = { 1: 8, 5: 4 };
-
-function encodeVarint(value: number): Buffer {
-  const bytes = [];
-  for (; value > 127; value = Math.floor(value / 128)) bytes.push((value % 128) + 128);
-  return Buffer.of(...bytes, value);
+function writeValue(writer: BinaryWriter, field: number, value: Value): void {
+  if (typeof value === "number") {
+    writer.tag(field, WireType.Varint).int64(Math.trunc(value));
+    return;
+  }
+  writer.tag(field, WireType.LengthDelimited);
+  if (typeof value === "string") writer.string(value);
+  else writer.bytes(Buffer.isBuffer(value) ? value : encode(value));
 }
 
-function encodeField(field: number, value: Value): Buffer[] {
-  if (typeof value === "number") return [encodeVarint(field * 8 + VARINT), encodeVarint(value)];
-  const bytes =
-    typeof value === "string" ? Buffer.from(value) : Buffer.isBuffer(value) ? value : encode(value);
-  return [encodeVarint(field * 8 + DELIMITED), encodeVarint(bytes.length), bytes];
+export function encode(fields: Fields): Buffer {
+  const writer = new BinaryWriter();
+  for (const field of Object.keys(fields).map(Number)) {
+    for (const value of [fields[field] ?? []].flat()) writeValue(writer, field, value);
+  }
+  return Buffer.from(writer.finish());
 }
-
-export const encode = (fields: Fields): Buffer =>
-  Buffer.concat(
-    Object.keys(fields)
-      .map(Number)
-      .flatMap((field) => {
-        const value = fields[field] ?? [];
-        return (Array.isArray(value) ? value : [value]).flatMap((one: Value) =>
-          encodeField(field, one),
-        );
-      }),
-  );
 
 export const toMapEntries = (map: Readonly<Record<string, string>>): Fields[] =>
   Object.entries(map).map(([key, value]) => ({ 1: key, 2: value }));
@@ -42,35 +33,30 @@ export const toTimestamp = (ms: number): Fields => ({
   2: Math.floor(ms % 1_000) * 1e6,
 });
 
+const asBuffer = ({ buffer, byteOffset, length }: Uint8Array): Buffer =>
+  Buffer.from(buffer, byteOffset, length);
+
 /** A missing field has the default of its type. */
 export class Message {
   readonly #numbers = new Map<number, number>();
   readonly #parts = new Map<number, Buffer[]>();
 
-  /** @throws RangeError for bytes that are no message */
+  /** @throws Error for bytes that are no message */
   constructor(bytes: Buffer) {
-    let at = 0;
-    const readVarint = (): number => {
-      for (let [value, shift] = [0n, 0n]; shift < 70n; shift += 7n) {
-        const byte = bytes.readUInt8(at++);
-        value |= BigInt(byte & 127) << shift;
-        if (byte < 128) return Number(BigInt.asIntN(64, value));
+    const reader = new BinaryReader(bytes);
+    while (reader.pos < reader.len) {
+      const [field, type] = reader.tag();
+      if (type === WireType.Varint) {
+        this.#numbers.set(field, Number(reader.int64()));
+      } else if (type === WireType.LengthDelimited) {
+        const parts = this.#parts.get(field) ?? [];
+        parts.push(asBuffer(reader.bytes()));
+        this.#parts.set(field, parts);
+      } else if (type === WireType.Bit32 || type === WireType.Bit64) {
+        reader.skip(type);
+      } else {
+        throw new Error("a gRPC message is damaged");
       }
-      throw new RangeError("a number in a gRPC message is too long");
-    };
-    while (at < bytes.length) {
-      const tag = readVarint();
-      const [field, type] = [tag >>> 3, tag & 7];
-      if (type === VARINT) {
-        this.#numbers.set(field, readVarint());
-        continue;
-      }
-      const length = type === DELIMITED ? readVarint() : (FIXED_BYTES[type] ?? -1);
-      if (length < 0 || at + length > bytes.length)
-        throw new RangeError("a gRPC message is damaged");
-      const parts = this.#parts.get(field) ?? [];
-      parts.push(bytes.subarray(at, (at += length)));
-      this.#parts.set(field, parts);
     }
   }
 
