@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { PassThrough } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
-  MessageReader,
   type SandboxInfo,
   backoffMs,
   errorText,
@@ -11,6 +10,7 @@ import {
   listInnerPaths,
   toErrorCode,
 } from "../../domain/index.ts";
+import { createMessageSplitter } from "../../system/frame-splitter.ts";
 import type { Client } from "../api/client.ts";
 import { DataGone } from "../api/data-watch.ts";
 import type { CliIo } from "../api/io.ts";
@@ -186,7 +186,7 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
     server.onNotice(() => void nextTurn().then(sendNotices));
     responses.on("drain", sendNotices);
     sendNotices();
-    const reader = new MessageReader(REQUEST_BYTES);
+    const reader = createMessageSplitter(REQUEST_BYTES);
     for await (const bytes of requests) {
       const batch = [...reader.read(bytes as Buffer)];
       const parts: Buffer[] = [];

@@ -4,7 +4,7 @@
  */
 import { spawn } from "node:child_process";
 import type { Socket } from "node:net";
-import { MessageReader } from "../../domain/index.ts";
+import { createMessageSplitter } from "../../system/frame-splitter.ts";
 import { findProgram } from "../../system/programs.ts";
 
 const RESPONSE_BYTES = { min: 16, max: 256 };
@@ -21,7 +21,7 @@ export class LockHolder {
       env: {},
     });
     child.on("error", () => this.disconnect()).unref();
-    const reader = new MessageReader(RESPONSE_BYTES);
+    const reader = createMessageSplitter(RESPONSE_BYTES);
     this.#socket = (child.stdio?.[3] as Socket | undefined)
       ?.on("error", () => undefined)
       .on("data", (bytes: Buffer) => {

@@ -4,7 +4,8 @@
  */
 import type { RemoteInfo, Socket } from "node:dgram";
 import { PassThrough } from "node:stream";
-import { MessageReader, errorText } from "../../domain/index.ts";
+import { errorText } from "../../domain/index.ts";
+import { createMessageSplitter } from "../../system/frame-splitter.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
@@ -77,7 +78,10 @@ export function forwardDatagrams(io: CliIo, client: Client, to: Destination, soc
     };
     let timer = clock.after(IDLE_MS, endIfIdle);
     try {
-      const reader = new MessageReader({ min: HEAD_BYTES, max: HEAD_BYTES + MAX_DATAGRAM_BYTES });
+      const reader = createMessageSplitter({
+        min: HEAD_BYTES,
+        max: HEAD_BYTES + MAX_DATAGRAM_BYTES,
+      });
       const output = await openTunnel(client, to, input, ended.signal);
       output.socket.setNoDelay();
       lastWarning = "";

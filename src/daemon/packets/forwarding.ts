@@ -5,7 +5,6 @@ import {
   type Clock,
   type ForwarderClient,
   MAX_LINK_BACKLOG_BYTES,
-  MessageReader,
   type PacketHead,
   SWITCH_LENGTH_BYTES,
   SWITCH_MESSAGE_BYTES,
@@ -16,6 +15,7 @@ import {
   toFlow,
   toSwitchMessage,
 } from "../../domain/index.ts";
+import { createMessageSplitter } from "../../system/frame-splitter.ts";
 
 /** Packets that are kept for a guest without a link. */
 const MAX_WAITING = 16;
@@ -142,7 +142,7 @@ export class Forwarding {
   }
 
   #accept(socket: Socket): void {
-    const reader = new MessageReader(SWITCH_MESSAGE_BYTES);
+    const reader = createMessageSplitter(SWITCH_MESSAGE_BYTES);
     const timer = this.#clock.after(TOKEN_MS, () => socket.destroy());
     const [oldest] = this.#withoutToken.add(socket);
     if (oldest !== undefined && this.#withoutToken.size > MAX_WITHOUT_TOKEN)

@@ -4,7 +4,15 @@
 import { connect, type TLSSocket } from "node:tls";
 import { lookUpAddresses } from "../../system/tcp.ts";
 import { inflateChunk, zlibCompressor } from "./compression.ts";
-import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead, type Frame } from "./frames.ts";
+import {
+  RESPONSE,
+  FAILURE,
+  REQUEST,
+  createChannelSplitter,
+  decodeFrame,
+  frameHead,
+  type Frame,
+} from "./frames.ts";
 import type { ChunkTable, Fetched, Invitation, Outcome } from "./messages.ts";
 import type { Sink } from "./sinks.ts";
 import { IDLE_MS, TLS } from "./tls.ts";
@@ -87,7 +95,7 @@ async function dial(
 }
 
 export class DataChannel {
-  readonly #frames = new FrameAssembler(MAX_RESPONSE_BYTES);
+  readonly #frames = createChannelSplitter(MAX_RESPONSE_BYTES);
   readonly #waiting = new Map<number, PendingRequest>();
   #socket: TLSSocket | undefined;
   #next = 1;
@@ -131,7 +139,10 @@ export class DataChannel {
 
   read(bytes: Uint8Array): boolean {
     try {
-      this.#frames.push(bytes, (frame) => this.#hear(frame));
+      for (const frame of this.#frames.read(bytes)) {
+        // The socket reads into the same memory again, while the chunks are still being stored.
+        this.#hear(decodeFrame(frame.buffer === bytes.buffer ? Buffer.from(frame) : frame));
+      }
     } catch {
       this.close();
     }

@@ -1,11 +1,10 @@
-/**
- * Frames on a data channel: u32 length, u8 kind, u32 number, then as many bytes as the length says.
- * A frame is assembled in one buffer of its size, so each byte is copied only once on arrival.
- */
+/** Frames between members: u32 length, u8 kind, u32 number, then as many bytes as the length says. */
+import { FrameSplitter } from "../../system/frame-splitter.ts";
+
 export const REQUEST = 1;
 export const RESPONSE = 2;
 export const FAILURE = 3;
-const HEAD_BYTES = 9;
+export const HEAD_BYTES = 9;
 
 export interface Frame {
   readonly kind: number;
@@ -21,45 +20,21 @@ export function frameHead(kind: number, number: number, length: number): Buffer 
   return head;
 }
 
-export class FrameAssembler {
-  readonly #maxBytes: number;
-  readonly #head = Buffer.alloc(HEAD_BYTES);
-  #headFilled = 0;
-  #body: Buffer | undefined;
-  #filled = 0;
+export const readBodyLength = (bytes: Buffer, start: number): number => bytes.readUInt32BE(start);
 
-  constructor(maxBytes: number) {
-    this.#maxBytes = maxBytes;
-  }
+export const decodeFrame = (bytes: Buffer): Frame => ({
+  kind: bytes.readUInt8(4),
+  number: bytes.readUInt32BE(5),
+  body: bytes.subarray(HEAD_BYTES),
+});
 
-  /** Calls back with each frame that these bytes complete. @throws RangeError if one is too long */
-  push(bytes: Uint8Array, onFrame: (frame: Frame) => void): void {
-    for (let at = 0; at < bytes.length;) {
-      if (this.#body === undefined) {
-        const part = bytes.subarray(at, at + HEAD_BYTES - this.#headFilled);
-        this.#head.set(part, this.#headFilled);
-        this.#headFilled += part.length;
-        at += part.length;
-        if (this.#headFilled < HEAD_BYTES) return;
-        const size = this.#head.readUInt32BE(0);
-        if (size > this.#maxBytes) throw new RangeError(`a frame of ${size} bytes is too long`);
-        // Not from Buffer's shared pool, because it may be handed to another thread.
-        this.#body = Buffer.allocUnsafeSlow(size);
-        this.#filled = 0;
-      }
-      const part = bytes.subarray(at, at + this.#body.length - this.#filled);
-      this.#body.set(part, this.#filled);
-      this.#filled += part.length;
-      at += part.length;
-      if (this.#filled < this.#body.length) return;
-      const frame = {
-        kind: this.#head.readUInt8(4),
-        number: this.#head.readUInt32BE(5),
-        body: this.#body,
-      };
-      this.#body = undefined;
-      this.#headFilled = 0;
-      onFrame(frame);
-    }
-  }
-}
+/** Reading throws RangeError for a frame that is too long. */
+export const createChannelSplitter = (maxBodyBytes: number): FrameSplitter =>
+  new FrameSplitter({
+    headBytes: HEAD_BYTES,
+    measure(bytes, start) {
+      const length = readBodyLength(bytes, start);
+      if (length > maxBodyBytes) throw new RangeError(`a frame of ${length} bytes is too long`);
+      return HEAD_BYTES + length;
+    },
+  });

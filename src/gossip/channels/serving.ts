@@ -2,7 +2,15 @@
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import { LRUCache } from "lru-cache";
 import { Deflater, zlibCompressor } from "./compression.ts";
-import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead, type Frame } from "./frames.ts";
+import {
+  RESPONSE,
+  FAILURE,
+  REQUEST,
+  createChannelSplitter,
+  decodeFrame,
+  frameHead,
+  type Frame,
+} from "./frames.ts";
 import type { ChunkFile, ChunkTable, MainMethods, ThreadOptions } from "./messages.ts";
 import { readChunks } from "./sinks.ts";
 import { IDLE_MS, TLS } from "./tls.ts";
@@ -131,7 +139,7 @@ export class ChannelServer {
     const peer = this.#peers.get(socket);
     if (peer === undefined) return void socket.destroy();
     this.#sockets.set(socket, peer);
-    const frames = new FrameAssembler(REQUEST_BYTES);
+    const frames = createChannelSplitter(REQUEST_BYTES);
     // Each response that waits for the peer to read adds a listener.
     socket.setMaxListeners(0);
     socket.setNoDelay(true);
@@ -144,11 +152,12 @@ export class ChannelServer {
     let openRequests = 0;
     socket.on("data", (bytes: Buffer) => {
       try {
-        frames.push(bytes, (frame) => {
-          if (frame.kind !== REQUEST) return;
+        for (const encoded of frames.read(bytes)) {
+          const frame = decodeFrame(encoded);
+          if (frame.kind !== REQUEST) continue;
           if (++openRequests > MAX_OPEN_REQUESTS) throw new RangeError("too many requests");
           void this.#respond(socket, peer, frame).then(() => openRequests--);
-        });
+        }
       } catch {
         socket.destroy();
       }

@@ -5,7 +5,7 @@
 import { constants, scrypt } from "node:crypto";
 import type { Duplex } from "node:stream";
 import type { SecureContextOptions } from "node:tls";
-import { FrameAssembler, frameHead, type Frame } from "../channels/frames.ts";
+import { createChannelSplitter, decodeFrame, frameHead, type Frame } from "../channels/frames.ts";
 
 /**
  * Both sides of a connection of libp2p begin with a random nonce. The greeting has the same length
@@ -68,11 +68,10 @@ export function readOpening(stream: Duplex): Promise<Buffer> {
 
 /** @throws RangeError for a frame over the limit */
 export function readFrame(stream: Duplex): Promise<Frame> {
-  const frames = new FrameAssembler(MAX_BODY_BYTES);
+  const frames = createChannelSplitter(MAX_BODY_BYTES);
   return readUntil(stream, (bytes) => {
-    let first: Frame | undefined;
-    frames.push(bytes, (frame) => (first ??= frame));
-    return first;
+    const [first] = [...frames.read(bytes)];
+    return first && decodeFrame(first);
   });
 }
 

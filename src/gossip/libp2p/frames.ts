@@ -6,16 +6,23 @@
 import { setMaxListeners } from "node:events";
 import type { Stream, StreamMessageEvent } from "@libp2p/interface";
 import { AppError, type Clock } from "../../domain/index.ts";
+import { FrameSplitter } from "../../system/frame-splitter.ts";
+import {
+  FAILURE,
+  HEAD_BYTES,
+  REQUEST,
+  RESPONSE,
+  decodeFrame,
+  frameHead,
+  readBodyLength,
+  type Frame,
+} from "../channels/frames.ts";
 import { decodeFailure, encodeFailure, unreachable } from "../ports/failure.ts";
 import { OversizedFrame } from "./oversized-frame.ts";
 import { send } from "./send.ts";
 
-const REQUEST = 1;
-const RESPONSE = 2;
-const FAILURE = 3;
 /** Frame without a response. Its number is the topic's. */
 export const MESSAGE = 4;
-const HEAD_BYTES = 9;
 /** Far above a page of values or a few chunks. */
 export const FRAME_BYTES = 8 * 1024 * 1024;
 /** Limit for data that waits for a slow peer. Further requests wait until there is less. */
@@ -24,78 +31,20 @@ const QUEUED_BYTES = 4 * 1024 * 1024;
 const SERVED_AT_ONCE = 64;
 const MAX_WAITING = 1_024;
 
-export interface Frame {
-  readonly kind: number;
-  readonly number: number;
-  readonly body: Uint8Array;
-}
-
-/** Assembles frames from the pieces that a stream delivers. */
-class FrameReader {
-  #parts: Uint8Array[] = [];
-  #length = 0;
-
-  readonly #limit: () => number;
-
-  constructor(limit: () => number) {
-    this.#limit = limit;
-  }
-
-  /** @throws AppError wire_invalid for a frame over the limit */
-  *push(bytes: Uint8Array): Iterable<Frame> {
-    this.#parts.push(bytes);
-    this.#length += bytes.length;
-    for (;;) {
-      if (this.#length < HEAD_BYTES) return;
-      const head = this.#peek(HEAD_BYTES);
-      const view = new DataView(head.buffer, head.byteOffset, head.byteLength);
-      const size = view.getUint32(0);
-      if (size > this.#limit()) {
-        throw new OversizedFrame(size, Buffer.concat(this.#parts).subarray(HEAD_BYTES));
-      }
-      if (this.#length < HEAD_BYTES + size) return;
-      const whole = this.#take(HEAD_BYTES + size);
-      yield {
-        kind: view.getUint8(4),
-        number: view.getUint32(5),
-        body: whole.subarray(HEAD_BYTES),
-      };
-    }
-  }
-
-  #peek(count: number): Uint8Array {
-    const [first] = this.#parts;
-    if (first !== undefined && first.length >= count) return first.subarray(0, count);
-    const all = Buffer.concat(this.#parts);
-    this.#parts = [all];
-    return all.subarray(0, count);
-  }
-
-  #take(count: number): Uint8Array {
-    const [first] = this.#parts;
-    const all = first !== undefined && first.length >= count ? first : Buffer.concat(this.#parts);
-    if (all !== first) this.#parts = [all];
-    const taken = all.subarray(0, count);
-    const rest = all.subarray(count);
-    this.#parts[0] = rest;
-    if (rest.length === 0) this.#parts.shift();
-    this.#length -= count;
-    return taken;
-  }
-}
-
-function encodeHead(kind: number, number: number, length: number): Uint8Array {
-  const head = new Uint8Array(HEAD_BYTES);
-  const view = new DataView(head.buffer);
-  view.setUint32(0, length);
-  view.setUint8(4, kind);
-  view.setUint32(5, number);
-  return head;
-}
+/** Reading throws AppError wire_invalid for a frame over the limit. */
+const createSplitter = (limit: () => number): FrameSplitter =>
+  new FrameSplitter({
+    headBytes: HEAD_BYTES,
+    measure(bytes, start) {
+      const length = readBodyLength(bytes, start);
+      if (length > limit()) throw new OversizedFrame(length, bytes.subarray(start + HEAD_BYTES));
+      return HEAD_BYTES + length;
+    },
+  });
 
 /** Encodes a frame that may be sent to many streams. */
 export const encodeFrame = (kind: number, number: number, body: Uint8Array): Uint8Array =>
-  Buffer.concat([encodeHead(kind, number, body.length), body]);
+  Buffer.concat([frameHead(kind, number, body.length), body]);
 
 /** Writes frames. Combines frames of the same moment, and respects the stream's backpressure. */
 export class FrameWriter {
@@ -117,7 +66,7 @@ export class FrameWriter {
     if (body.length > FRAME_BYTES) {
       throw new AppError("wire_invalid", `a frame of ${body.length} bytes is over the limit`);
     }
-    this.#put(encodeHead(kind, number, body.length), body);
+    this.#put(frameHead(kind, number, body.length), body);
     if (this.#queuedBytes > QUEUED_BYTES) {
       await new Promise<void>((resolve) => this.#drainWaiters.push(resolve));
     }
@@ -165,7 +114,7 @@ function follow(
   onEnd: (reason: unknown) => void,
   limit: () => number = () => FRAME_BYTES,
 ): void {
-  const reader = new FrameReader(limit);
+  const splitter = createSplitter(limit);
   let hasEnded = false;
   const end = (reason: unknown) => {
     if (hasEnded) return;
@@ -177,7 +126,7 @@ function follow(
   const onMessage = ({ data }: StreamMessageEvent) => {
     try {
       const bytes = data instanceof Uint8Array ? data : data.subarray();
-      for (const frame of reader.push(bytes)) onFrame(frame);
+      for (const frame of splitter.read(bytes)) onFrame(decodeFrame(frame));
     } catch (error) {
       stream.abort(asError(error));
       end(error);

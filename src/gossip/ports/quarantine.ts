@@ -37,7 +37,8 @@ export class Quarantine {
     const reason = describeReason(why);
     const key = `${peer} ${channel} ${reason}`;
     const count = (this.#kept.get(key)?.count ?? 0) + 1;
-    const start = body.slice(0, CONTENT_BYTES);
+    // A copy, because a view would keep the whole message in memory.
+    const start = new Uint8Array(body.subarray(0, CONTENT_BYTES));
     // A webhook's record has its secret before its address, which may be secret too.
     const isSecret = SECRET.has(channel) || Buffer.from(start).includes(WEBHOOK_SECRET_PREFIX);
     const content = isSecret ? new Uint8Array() : start;

@@ -1,7 +1,6 @@
 /** Joins the stream of a guest's private networks with the node's packet switch. */
 import {
   MAX_LINK_BACKLOG_BYTES,
-  MessageReader,
   SWITCH_LENGTH_BYTES,
   SWITCH_MESSAGE_BYTES,
   type GuestMessages,
@@ -11,6 +10,7 @@ import {
   toFlow,
   toSwitchMessage,
 } from "../../domain/index.ts";
+import { createMessageSplitter } from "../../system/frame-splitter.ts";
 import { freeBuffer } from "../../system/free-buffer.ts";
 import { connectWithLargeReads } from "./unix-socket.ts";
 
@@ -54,7 +54,7 @@ export class SwitchLink {
 
   /** Passes the switch's packets to the guest from now on. */
   deliverTo(guest: GuestMessages, onEnd: () => void): void {
-    const [socket, reader] = [this.#socket, new MessageReader(SWITCH_MESSAGE_BYTES)];
+    const [socket, reader] = [this.#socket, createMessageSplitter(SWITCH_MESSAGE_BYTES)];
     if (socket.destroyed) return onEnd();
     this.#guest = guest;
     RECEIVERS.set(this.#token, this);

@@ -15,7 +15,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { FolderServer } from "../../../src/client/folders/folder-server.ts";
 import { REQUEST_BYTES } from "../../../src/client/folders/fuse-messages.ts";
-import { MessageReader } from "../../../src/domain/index.ts";
+import { createMessageSplitter } from "../../../src/system/frame-splitter.ts";
 import {
   createFields,
   fuseRequest as request,
@@ -78,7 +78,7 @@ async function serve(source: string, pieces: readonly Buffer[]): Promise<number 
         FILE + BigInt(ids.size),
         (await server.respond(request("lookup", ROOT, name)))!.readBigUInt64LE(16),
       );
-    const reader = new MessageReader(REQUEST_BYTES);
+    const reader = createMessageSplitter(REQUEST_BYTES);
     let served = 0;
     for (const bytes of pieces.flatMap((piece) =>
       [...reader.read(piece)].map((one) => Buffer.from(one)),

@@ -6,7 +6,7 @@ import type { ZodType } from "zod";
 import { AppError, ENTRY_SCHEMAS, type EntryKind } from "../../../src/domain/index.ts";
 import { take } from "../../../src/gossip/channels/fetching.ts";
 import { Sink } from "../../../src/gossip/channels/sinks.ts";
-import { FrameAssembler } from "../../../src/gossip/channels/frames.ts";
+import { createChannelSplitter, decodeFrame } from "../../../src/gossip/channels/frames.ts";
 import {
   FRAME_BYTES,
   MESSAGE,
@@ -51,8 +51,8 @@ export const frames: Target = () => ({
     refuses: (error) => error instanceof RangeError && error.message.endsWith("is too long"),
     read({ pieces }) {
       const found: unknown[] = [];
-      const assembler = new FrameAssembler(FRAME_BYTES);
-      for (const piece of pieces) assembler.push(piece, (frame) => found.push(frame));
+      const splitter = createChannelSplitter(FRAME_BYTES);
+      for (const piece of pieces) found.push(...Array.from(splitter.read(piece), decodeFrame));
       return some(found);
     },
   },

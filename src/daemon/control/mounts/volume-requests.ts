@@ -1,6 +1,7 @@
 /** Changes a volume with FUSE requests of the daemon's own, on a connection without a mount. */
 import { constants } from "node:os";
-import { AppError, type GuestConnection, MessageReader } from "../../../domain/index.ts";
+import { AppError, type GuestConnection } from "../../../domain/index.ts";
+import { createMessageSplitter } from "../../../system/frame-splitter.ts";
 import { type Ask, FuseError, type Place, packName } from "./volume-paths.ts";
 
 const REQUEST = { bytes: 40, idAt: 8, nodeAt: 16 };
@@ -12,7 +13,7 @@ const SETATTR = { opcode: 4, bytes: 88, changes: 7, modeAt: 68, uidAt: 76, gidAt
 /** The function takes one request at a time. It also throws AppError sandbox_unavailable. */
 export function toAsk(connection: GuestConnection): Ask {
   const responses = (async function* () {
-    const reader = new MessageReader({ min: RESPONSE.bytes, max: RESPONSE.maxBytes });
+    const reader = createMessageSplitter({ min: RESPONSE.bytes, max: RESPONSE.maxBytes });
     for await (const bytes of connection.output()) yield* reader.read(bytes);
   })();
   let lastId = 0n;

@@ -1,6 +1,7 @@
 /** Carries packets to other nodes, over one encrypted connection to each. It may drop packets. */
 import type { Duplex } from "node:stream";
-import { AppError, MessageReader } from "../../../domain/index.ts";
+import { AppError } from "../../../domain/index.ts";
+import { createMessageSplitter } from "../../../system/frame-splitter.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** A member's listener hands a connection with this method over. */
@@ -81,7 +82,7 @@ export function readPackets(
   first: Buffer,
   onPacket: (networkId: string, packet: Uint8Array) => void,
 ): void {
-  const reader = new MessageReader({ min: HEAD_BYTES, max: HEAD_BYTES + MAX_PACKET_BYTES });
+  const reader = createMessageSplitter({ min: HEAD_BYTES, max: HEAD_BYTES + MAX_PACKET_BYTES });
   const read = (bytes: Buffer): void => {
     try {
       for (const frame of reader.read(bytes))

@@ -2,7 +2,8 @@
  * Carries FUSE messages between a guest and the bodies of a request. A guest's program waits for
  * each round trip, so the messages bypass the iterators and web streams of other bodies.
  */
-import { type GuestMessages, MessageReader } from "../../../domain/index.ts";
+import type { GuestMessages } from "../../../domain/index.ts";
+import { createMessageSplitter } from "../../../system/frame-splitter.ts";
 import { freeBuffer } from "../../../system/free-buffer.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
@@ -14,7 +15,7 @@ const MAX_QUEUED_BYTES = 8 * 1_048_576;
 
 function passResponses(c: AppContext, link: GuestMessages): void {
   const { incoming, outgoing } = c.env;
-  const reader = new MessageReader(RESPONSE_BYTES);
+  const reader = createMessageSplitter(RESPONSE_BYTES);
   incoming?.once("end", () => link.close());
   incoming?.on("data", (bytes: Buffer) => {
     try {

@@ -2,7 +2,7 @@
 
 /**
  * Where a guest's link connects. The Unix socket carries messages that begin with their whole length
- * (see `MessageReader`): first the token, and then packets in both directions. The switch also
+ * (see `createMessageSplitter`): first the token, and then packets in both directions. The switch also
  * sends shortcuts.
  */
 export interface SwitchAddress {
