@@ -127,7 +127,6 @@ export * from "./access/managing-client.ts";
 export * from "./guest/network/private-network.ts";
 export type * from "./guest/agent/guest-links.ts";
 export * from "./guest/network/packet-forwarder.ts";
-export * from "./base/message-reader.ts";
 export type * from "./service/network-service.ts";
 export type * from "./guest/driver/driver-moves.ts";
 export * from "./image/image-policy.ts";

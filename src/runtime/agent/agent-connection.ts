@@ -18,7 +18,7 @@ import { freeBuffer } from "../../system/free-buffer.ts";
 import {
   REQUEST,
   FRAME_BYTES,
-  FrameReader,
+  SessionReader,
   HEAD_BYTES,
   MARK,
   RESPONSE,
@@ -88,7 +88,7 @@ export class AgentConnection implements Sender {
   readonly #streams = new Map<number, GuestStream>();
   readonly #found: Found[] = [];
   readonly #session: Buffer;
-  readonly #reader: FrameReader;
+  readonly #reader: SessionReader;
   readonly #pacer = new ReadPacer();
   #wideStreams: GuestStream[] = [];
   #next = 1;
@@ -139,7 +139,7 @@ export class AgentConnection implements Sender {
     this.#deps = deps;
     this.#usedAt = deps.clock.monotonic();
     this.#session = Buffer.from(deps.random.bytes(8));
-    this.#reader = new FrameReader(
+    this.#reader = new SessionReader(
       ({ type, payload }) =>
         type === RESPONSE.welcome && payload.subarray(0, 8).equals(this.#session),
     );

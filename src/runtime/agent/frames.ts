@@ -3,6 +3,7 @@
  * and stream, each 4 bytes, little-endian, then the payload.
  */
 import { AppError } from "../../domain/index.ts";
+import { FrameSplitter } from "../../system/frame-splitter.ts";
 
 /**
  * Sent before a session's first frame, in both directions. Never occurs within a frame, so that it
@@ -94,12 +95,26 @@ export const texts = (list: readonly string[]): readonly Part[] => [list.length,
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Splits what a guest sends into frames, from the mark and welcome of this session on. */
-export class FrameReader {
+const readPayloadLength = (bytes: Buffer, start = 0): number => bytes.readUInt32LE(start);
+
+function measureFrame(bytes: Buffer, start: number): number {
+  const length = readPayloadLength(bytes, start);
+  if (length > FRAME_BYTES) throw new Error("the guest's agent sent a frame over the limit");
+  return HEAD_BYTES + length;
+}
+
+const decodeFrame = (bytes: Buffer): Frame => ({
+  type: bytes.readUInt32LE(4),
+  stream: bytes.readUInt32LE(8),
+  payload: bytes.subarray(HEAD_BYTES),
+});
+
+/** Reads the frames that a guest sends, from the mark and welcome of this session on. */
+export class SessionReader {
   readonly #isOurs: (frame: Frame) => boolean;
-  #rest: Buffer = NO_BYTES;
-  /** A frame whose payload is arriving in pieces, and the bytes of it that are there. */
-  #partial: { readonly frame: Frame; filled: number } | undefined;
+  readonly #splitter = new FrameSplitter({ headBytes: HEAD_BYTES, measure: measureFrame });
+  /** Bytes in which the session may yet turn out to begin. */
+  #undecided: Buffer = NO_BYTES;
   #hasBegun = false;
 
   /** @param isOurs recognises the session's first frame */
@@ -108,60 +123,36 @@ export class FrameReader {
   }
 
   /**
-   * A payload is a view of `bytes`, or has a buffer of its own. The reader keeps no view of `bytes`
-   * after the last frame.
+   * A payload may be a view of `bytes`. The reader keeps no view of `bytes` after the last frame.
    * @throws Error when a frame of this session is over the limit
    */
   *read(bytes: Buffer): Generator<Frame> {
-    const partial = this.#partial;
-    if (partial === undefined) {
-      this.#rest = this.#rest.length === 0 ? bytes : Buffer.concat([this.#rest, bytes]);
-    } else {
-      const copied = bytes.copy(partial.frame.payload, partial.filled);
-      partial.filled += copied;
-      if (partial.filled < partial.frame.payload.length) return;
-      this.#partial = undefined;
-      this.#rest = bytes.subarray(copied);
-      yield partial.frame;
-    }
-    while (this.#hasBegun || this.#seek()) {
-      const frame = this.#next();
-      if (frame === undefined) break;
-      if (!this.#hasBegun && !this.#isOurs(frame)) continue;
-      this.#hasBegun = true;
-      yield frame;
-    }
-    this.#rest = this.#rest.length === 0 ? NO_BYTES : Buffer.from(this.#rest);
+    const ofSession = this.#hasBegun ? bytes : this.#seekSession(bytes);
+    for (const frame of this.#splitter.read(ofSession)) yield decodeFrame(frame);
   }
 
-  /** Moves behind the next mark. The frame after it may not have arrived completely. */
-  #seek(): boolean {
-    for (;;) {
-      const at = this.#rest.indexOf(MARK);
-      if (at < 0) {
-        this.#rest = this.#rest.subarray(Math.max(0, this.#rest.length - MARK.length + 1));
-        return false;
+  /** Returns the bytes from the session's first frame on, once that frame is complete. */
+  #seekSession(bytes: Buffer): Buffer {
+    let rest = Buffer.concat([this.#undecided, bytes]);
+    for (let at = rest.indexOf(MARK); at >= 0; at = rest.indexOf(MARK)) {
+      const marked = rest.subarray(at + MARK.length);
+      const length = marked.length < HEAD_BYTES ? 0 : readPayloadLength(marked);
+      const end = HEAD_BYTES + length;
+      if (length > FRAME_BYTES) {
+        rest = marked;
+      } else if (marked.length < end) {
+        this.#undecided = rest.subarray(at);
+        return NO_BYTES;
+      } else if (this.#isOurs(decodeFrame(marked.subarray(0, end)))) {
+        this.#hasBegun = true;
+        this.#undecided = NO_BYTES;
+        return marked;
+      } else {
+        rest = marked.subarray(end);
       }
-      const after = at + MARK.length;
-      if (this.#rest.length < after + HEAD_BYTES) return false;
-      const size = this.#rest.readUInt32LE(after);
-      if (size <= FRAME_BYTES && this.#rest.length < after + HEAD_BYTES + size) return false;
-      this.#rest = this.#rest.subarray(after);
-      if (size <= FRAME_BYTES) return true;
     }
-  }
-
-  #next(): Frame | undefined {
-    if (this.#rest.length < HEAD_BYTES) return undefined;
-    const size = this.#rest.readUInt32LE(0);
-    if (size > FRAME_BYTES) throw new Error("the guest's agent sent a frame over the limit");
-    const type = this.#rest.readUInt32LE(4);
-    const stream = this.#rest.readUInt32LE(8);
-    const arrived = this.#rest.subarray(HEAD_BYTES, HEAD_BYTES + size);
-    this.#rest = this.#rest.subarray(HEAD_BYTES + arrived.length);
-    if (arrived.length === size) return { type, stream, payload: arrived };
-    const payload = Buffer.allocUnsafe(size);
-    this.#partial = { frame: { type, stream, payload }, filled: arrived.copy(payload) };
-    return undefined;
+    // The end may be the beginning of a mark.
+    this.#undecided = rest.subarray(1 - MARK.length);
+    return NO_BYTES;
   }
 }

@@ -8,7 +8,7 @@ import { VERBS } from "../../../src/runtime/exec/contract.ts";
 import { readEntries } from "../../../src/runtime/agent/entries.ts";
 import {
   FRAME_BYTES,
-  FrameReader,
+  SessionReader,
   MARK,
   RESPONSE,
   encode,
@@ -147,7 +147,7 @@ export const agent: Target = () => ({
     maxBytes: 4 * FRAME_BYTES,
     refuses: isPlainError,
     read({ pieces }) {
-      const reader = new FrameReader(({ type }) => type === RESPONSE.welcome);
+      const reader = new SessionReader(({ type }) => type === RESPONSE.welcome);
       return some(pieces.flatMap((piece) => [...reader.read(piece)]));
     },
   },

@@ -5,8 +5,9 @@
  */
 import type { Duplex } from "node:stream";
 import { z } from "zod";
-import { AppError, MessageReader } from "../../../domain/index.ts";
+import { AppError } from "../../../domain/index.ts";
 import { decodeJson, encodeJson } from "../../../gossip/index.ts";
+import { createMessageSplitter } from "../../../system/frame-splitter.ts";
 
 /** A member's listener hands a CONNECT request for this target over. */
 export const VOLUME_TARGET = "volume:1";
@@ -97,7 +98,7 @@ export class VolumeChannel {
   }
 
   async *#read(): AsyncGenerator<Uint8Array, void> {
-    const reader = new MessageReader({ min: LENGTH_BYTES, max: LENGTH_BYTES + MAX_PART_BYTES });
+    const reader = createMessageSplitter({ min: LENGTH_BYTES, max: LENGTH_BYTES + MAX_PART_BYTES });
     try {
       for await (const bytes of this.#connection) yield* reader.read(bytes as Uint8Array);
     } catch {

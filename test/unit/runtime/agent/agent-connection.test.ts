@@ -2,7 +2,7 @@
 import { Duplex } from "node:stream";
 import { expect, test } from "vitest";
 import {
-  FrameReader,
+  SessionReader,
   REQUEST,
   MARK,
   RESPONSE,
@@ -50,7 +50,7 @@ test("frames are read wherever they are split, and keep no view of what was rece
   const payloads = [SESSION, Buffer.from("first"), Buffer.alloc(0), Buffer.from("the last one")];
   const whole = Buffer.concat([MARK, ...payloads.map((one) => frame(RESPONSE.welcome, 0, one))]);
   for (let size = 1; size <= whole.length; size++) {
-    const reader = new FrameReader(() => true);
+    const reader = new SessionReader(() => true);
     const found: Buffer[] = [];
     for (let from = 0; from < whole.length; from += size) {
       const piece = Buffer.from(whole.subarray(from, from + size));
