@@ -74,15 +74,7 @@ const LAYERS = {
 };
 
 /** The packages that the domain may import, besides node:path/posix. They do no I/O. */
-const PURE_PACKAGES = [
-  "csv-stringify",
-  "es-toolkit",
-  "fastest-levenshtein",
-  "ipaddr\\.js",
-  "p-defer",
-  "shlex",
-  "zod",
-];
+const PURE_PACKAGES = ["csv-stringify", "fastest-levenshtein", "ipaddr\\.js", "shlex", "zod"];
 
 /**
  * The files through which old data enters, and the only ones that may import `src/migrations`. All

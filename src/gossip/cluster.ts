@@ -4,6 +4,7 @@
  * It is its own quorum and decides everything at once.
  */
 import { createHash } from "node:crypto";
+import pDefer from "p-defer";
 import type { AppError, Catalog, Clock, Entry, Holding, Log, Random } from "../domain/index.ts";
 import { createAdmission, type Admission } from "./members/admission.ts";
 import { createMaintenance } from "./maintenance.ts";
@@ -146,8 +147,7 @@ export function createCluster(options: ClusterOptions): Cluster {
   });
   const suspensions = createSuspensions({ ...deps, registers, liveness, voterCandidates });
   const warnings = createWarnings(deps);
-  let onCopy: (error: AppError) => void = () => undefined;
-  const copied = new Promise<AppError>((resolve) => (onCopy = resolve));
+  const { promise: copied, resolve: onCopy } = pDefer<AppError>();
   const welcome = createWelcome({ ...deps, admission, warnings, onCopy, identity });
 
   registers.restored.onChange((voter, isRestored) => {

@@ -4,6 +4,7 @@
  */
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
+import pDefer from "p-defer";
 import {
   HISTORY_SPANS,
   reportAccelerator,
@@ -105,8 +106,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const work = createBuilds(state, images, steps);
   const { artifacts, files, origins } = work;
   let draining = false;
-  let restart: (reason: string) => void = () => undefined;
-  const restartWanted = new Promise<string>((resolve) => (restart = resolve));
+  const { promise: restartWanted, resolve: restart } = pDefer<string>();
   state.mounts.onMoved(restart);
   const http: { listening?: Listening } = {};
   const bucket =

@@ -1,4 +1,7 @@
-/** Copies of objects with fewer fields. */
+/**
+ * Copies of objects with fewer fields. The usual `omit` and `omitBy` make V8 store a large object
+ * as a dictionary, and each later copy of a sandbox's row would take many times longer.
+ */
 
 type OptionalKey<T> = keyof { [K in keyof T as undefined extends T[K] ? K : never]: true };
 

@@ -4,6 +4,7 @@
  */
 import { Socket } from "node:net";
 import type { Duplex } from "node:stream";
+import pDefer from "p-defer";
 import {
   AppError,
   type Clock,
@@ -123,12 +124,9 @@ export class AgentConnection implements Sender {
   defaultVariables: readonly string[] = [];
   /** Resolves when the connection is closed by either side. */
   readonly closed: Promise<void>;
-  #onClosed!: () => void;
-  /** Resolves when the guest has its new time, entropy and names. */
-  renewed: Promise<void>;
-  #onRenewed!: () => void;
-  #onReady!: (found: readonly Found[]) => void;
-  #onLost!: (error: Error) => void;
+  readonly #closed = pDefer<undefined>();
+  #renewed = pDefer<undefined>();
+  readonly #ready = pDefer<readonly Found[]>();
 
   /**
    * @param logFrom position up to which the log is known
@@ -143,13 +141,9 @@ export class AgentConnection implements Sender {
       ({ type, payload }) =>
         type === RESPONSE.welcome && payload.subarray(0, 8).equals(this.#session),
     );
-    this.ready = new Promise((resolve, reject) => {
-      this.#onReady = resolve;
-      this.#onLost = reject;
-    });
+    this.ready = this.#ready.promise;
     this.ready.catch(() => undefined);
-    this.closed = new Promise((resolve) => (this.#onClosed = resolve));
-    this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
+    this.closed = this.#closed.promise;
     this.#listen(channel);
     // In one write, so that the agent responds to both requests at once.
     channel.cork();
@@ -159,6 +153,11 @@ export class AgentConnection implements Sender {
     channel.uncork();
     this.#handshakeResponses = identity === undefined ? 1 : 2;
     this.#wakeUntilReady();
+  }
+
+  /** Resolves when the guest has its new time, entropy and names. */
+  get renewed(): Promise<void> {
+    return this.#renewed.promise;
   }
 
   /**
@@ -369,7 +368,7 @@ export class AgentConnection implements Sender {
     this.#channel = channel;
     this.#transferredBytes = 0;
     this.#deps = { ...this.#deps, onLog };
-    this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
+    this.#renewed = pDefer();
     this.#held = [];
     this.#deferred = undefined;
     this.renew(identity);
@@ -382,7 +381,7 @@ export class AgentConnection implements Sender {
   handOver(identity: GuestIdentity): void {
     this.#usedAt = this.#deps.clock.monotonic();
     this.takeTraffic();
-    this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
+    this.#renewed = pDefer();
     this.renew(identity);
   }
 
@@ -544,11 +543,11 @@ export class AgentConnection implements Sender {
     if (!this.#isOpen) return;
     this.#isOpen = false;
     const error = cause instanceof AppError ? cause : lostConnectionError(cause);
-    this.#onLost(error);
+    this.#ready.reject(error);
     for (const stream of this.#streams.values()) stream.fail(error);
     this.#streams.clear();
     this.#channel.destroy();
-    this.#onClosed();
+    this.#closed.resolve();
   }
 
   takeTraffic(): GuestTraffic {
@@ -592,10 +591,10 @@ export class AgentConnection implements Sender {
       this.#isReady = true;
       // A tool would wait for the rest of its lost daemon's upload, and hold that upload's space.
       for (const { stream, flags } of this.#found) if ((flags & IS_TOOL) !== 0) stream.endInput();
-      this.#onReady(this.#found);
+      this.#ready.resolve(this.#found);
     } else if (type === RESPONSE.done && id === 0) {
       this.#advanceHandshake();
-      this.#onRenewed();
+      this.#renewed.resolve();
     } else if (type === RESPONSE.log && payload.length > 8) {
       // In place of a stream's number, the frame has the source and the age of its bytes.
       const origin = {

@@ -1,5 +1,6 @@
 /** The host's side of the agent's private networks and clients' folders. */
 import { constants } from "node:os";
+import pDefer from "p-defer";
 import {
   AppError,
   type GuestLinks,
@@ -154,8 +155,7 @@ export class AgentLinks implements GuestLinks {
   #getMount(path: string): AwaitedMount {
     const known = this.#mounts.get(path);
     if (known !== undefined) return known;
-    let resolve: AwaitedMount["resolve"] = () => undefined;
-    const result = new Promise<number | undefined>((done) => (resolve = done));
+    const { promise: result, resolve } = pDefer<number | undefined>();
     // The wait ends with this guest, so that the client can serve the sandbox's next guest.
     void this.#connection.closed.then(() => resolve(undefined));
     const mount = { result, resolve, isAttached: false };

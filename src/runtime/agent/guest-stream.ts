@@ -2,6 +2,7 @@
  * One stream of a guest's agent: a process, a file, a socket or an operation. The agent sends no
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
+import pDefer from "p-defer";
 import { AppError, type Clock, type ProcessEnd } from "../../domain/index.ts";
 import { freeBuffer, isWholeBuffer } from "../../system/free-buffer.ts";
 import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
@@ -76,23 +77,19 @@ export class GuestStream {
   readonly started: Promise<Buffer>;
   /** Resolves with its end; undefined when the connection failed before. */
   readonly over: Promise<StreamEnd | undefined>;
-  #onOver!: (end: StreamEnd | undefined) => void;
+  readonly #over = pDefer<StreamEnd | undefined>();
   /** Requests within the stream, whose responses come in their order. */
   #requests: { resolve: (response: Buffer) => void; reject: (error: Error) => void }[] = [];
-  #onStarted!: (payload: Buffer) => void;
-  #onRefused!: (error: Error) => void;
+  readonly #started = pDefer<Buffer>();
 
   constructor(id: number, connection: Sender, kind: { isProcess: boolean; isAwaited: boolean }) {
     this.id = id;
     this.isProcess = kind.isProcess;
     this.#isAwaited = kind.isAwaited;
     this.#connection = connection;
-    this.started = new Promise((resolve, reject) => {
-      this.#onStarted = resolve;
-      this.#onRefused = reject;
-    });
+    this.started = this.#started.promise;
     this.started.catch(() => undefined);
-    this.over = new Promise((resolve) => (this.#onOver = resolve));
+    this.over = this.#over.promise;
   }
 
   get isOver(): boolean {
@@ -113,14 +110,14 @@ export class GuestStream {
   hear({ type, payload }: Frame): boolean {
     switch (type) {
       case RESPONSE.started:
-        this.#onStarted(Buffer.from(payload));
+        this.#started.resolve(Buffer.from(payload));
         return false;
       case RESPONSE.message:
         this.onMessage?.(payload);
         return false;
       case RESPONSE.watched: {
         const requested = this.#requests.shift();
-        if (requested === undefined) this.#onStarted(Buffer.from(payload));
+        if (requested === undefined) this.#started.resolve(Buffer.from(payload));
         else requested.resolve(Buffer.from(payload));
         return false;
       }
@@ -140,7 +137,7 @@ export class GuestStream {
         break;
       case RESPONSE.done:
         this.#end = { code: numberAt(payload, 4), signal: 0, error: numberAt(payload, 0) };
-        this.#onRefused(new GuestError(this.#end.error, this.#end.code));
+        this.#started.reject(new GuestError(this.#end.error, this.#end.code));
         break;
       default:
         return false;
@@ -177,8 +174,8 @@ export class GuestStream {
   }
 
   #finish(error: Error): void {
-    this.#onRefused(error);
-    this.#onOver(this.#end);
+    this.#started.reject(error);
+    this.#over.resolve(this.#end);
     for (const { reject } of this.#requests.splice(0)) reject(error);
   }
 

@@ -2,6 +2,7 @@
  * Orders the work of all threads on shared files. The main thread has the locks. Each thread knows
  * its own users of a key, and the main thread asks the others.
  */
+import pDefer from "p-defer";
 import { KeyedLock } from "../../domain/index.ts";
 
 export interface KeyUsers {
@@ -23,8 +24,7 @@ export class ThreadUsers implements KeyUsers {
 
   use(key: string, onLeft?: () => void): () => void {
     const users = this.#users.get(key) ?? new Set();
-    let resolve = (): void => undefined;
-    const user = new Promise<void>((done) => (resolve = done));
+    const { promise: user, resolve } = pDefer<undefined>();
     this.#users.set(key, users.add(user));
     return () => {
       if (!users.delete(user)) return;

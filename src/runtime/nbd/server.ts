@@ -8,8 +8,8 @@ import { readdirSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
-import { clamp } from "es-toolkit/math";
 import { LRUCache } from "lru-cache";
+import pDefer from "p-defer";
 import { backoffMs, errorText, type CompactManifest } from "../../domain/core.ts";
 import { realClock as clock } from "../../system/clock.ts";
 import { isAlive } from "../../system/processes/process-id.ts";
@@ -52,13 +52,13 @@ export class NbdServer {
     maxSize: MAX_RECENT_BYTES,
     // A manifest above the limit is kept alone.
     sizeCalculation: ({ pages, hashes }) =>
-      clamp(pages.byteLength + hashes.byteLength, 1, MAX_RECENT_BYTES),
+      Math.min(Math.max(1, pages.byteLength + hashes.byteLength), MAX_RECENT_BYTES),
   });
   #daemon: { socket: Socket; send: (message: FromServer) => void } | undefined;
   #usedAt = clock.monotonic();
   #reportedWaiting = "";
   #isEnding = false;
-  #onUnused: () => void = () => undefined;
+  readonly #unused = pDefer<undefined>();
 
   /** @param dir the chunk store's folder */
   constructor(dir: string, identity: string) {
@@ -69,19 +69,18 @@ export class NbdServer {
 
   /** Resolves when the server is no longer needed. */
   async run(onListening: () => void): Promise<void> {
-    const unused = new Promise<void>((resolve) => (this.#onUnused = resolve));
     for (const name of readdirSync(SERVER_FILES.guests)) this.#attach(name);
     rmSync(SERVER_FILES.socket, { force: true });
     const listener = createServer((socket) => this.#onDaemon(socket));
     await once(listener.listen({ path: SERVER_FILES.socket }), "listening");
     onListening();
     this.#tick();
-    await unused;
+    await this.#unused.promise;
   }
 
   endWhenUnused(): void {
     this.#isEnding = true;
-    if (this.#guests.size === 0) this.#onUnused();
+    if (this.#guests.size === 0) this.#unused.resolve();
   }
 
   #report = (message: FromServer): void => this.#daemon?.send(message);
@@ -93,7 +92,7 @@ export class NbdServer {
     socket.once("close", () => {
       if (this.#daemon?.socket !== socket) return;
       this.#daemon = undefined;
-      if (this.#guests.size === 0) this.#onUnused();
+      if (this.#guests.size === 0) this.#unused.resolve();
     });
     send({ kind: "hello", identity: this.#identity });
     this.#reportedWaiting = "";
@@ -175,7 +174,7 @@ export class NbdServer {
     const now = clock.monotonic();
     if (this.#guests.size > 0) this.#usedAt = now;
     const idleMs = this.#daemon === undefined ? ALONE_MS : IDLE_MS;
-    if (now - this.#usedAt > (this.#isEnding ? 0 : idleMs)) return this.#onUnused();
+    if (now - this.#usedAt > (this.#isEnding ? 0 : idleMs)) return this.#unused.resolve();
     const guests = this.#threads.poll();
     const pids = guests.map(({ pid }) => pid).join();
     if (pids !== this.#reportedWaiting) this.#report({ kind: "waiting", guests });

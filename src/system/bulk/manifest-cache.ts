@@ -1,6 +1,5 @@
 /** Hashes the files that travel between nodes, each only once while it stays as it is. */
 import { stat } from "node:fs/promises";
-import { clamp } from "es-toolkit/math";
 import { LRUCache } from "lru-cache";
 import {
   CHUNK_SIZE_BYTES,
@@ -46,7 +45,8 @@ export function createManifestCache(
   const manifests = new LRUCache<string, FileManifest>({
     maxSize: MAX_MANIFEST_BYTES,
     // A manifest above the limit is kept alone.
-    sizeCalculation: ({ manifest }) => clamp(manifest.hashes.length, 4_096, MAX_MANIFEST_BYTES),
+    sizeCalculation: ({ manifest }) =>
+      Math.min(Math.max(4_096, manifest.hashes.length), MAX_MANIFEST_BYTES),
   });
   /** With `max`, the cache would allocate all its entries at once. */
   const digests = new LRUCache<string, string>({ maxSize: MAX_DIGESTS, sizeCalculation: () => 1 });

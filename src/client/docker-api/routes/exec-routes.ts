@@ -1,5 +1,6 @@
 /** Routes of `docker exec`. As with dockerd, the ids of these commands end with this process. */
 import { randomBytes } from "node:crypto";
+import pDefer from "p-defer";
 import { z } from "zod";
 import { toErrorCode, toExitCode } from "../../../domain/index.ts";
 import { parseDetachKeys } from "../../sandboxes/detach-keys.ts";
@@ -69,8 +70,8 @@ async function runExec(
     stdin: attachments.some(({ stdin }) => stdin),
     terminal: config.Tty ? toTerminal(size) : undefined,
   };
-  let settle = (): void => undefined;
-  exec.started = new Promise((resolve) => (settle = resolve));
+  const started = pDefer<undefined>();
+  exec.started = started.promise;
   events.publishContainer(`exec_start: ${describeCommand(config.Cmd)}`, exec.container, {
     execID: exec.id,
   });
@@ -79,7 +80,7 @@ async function runExec(
       onOutput: (source, bytes) => sendOutput(attachments, source, bytes),
     });
     exec.pid = process.pid;
-    settle();
+    started.resolve();
     exec.exitCode = (await relayProcess(process, attachments)) ?? toExitCode(undefined);
   } catch (error) {
     const { exitCode, text } = describeStartError(
@@ -95,7 +96,7 @@ async function runExec(
     execID: exec.id,
     exitCode: String(exec.exitCode),
   });
-  settle();
+  started.resolve();
 }
 
 const isRunning = ({ started, exitCode }: Exec): boolean =>

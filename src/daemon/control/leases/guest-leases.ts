@@ -2,6 +2,7 @@
  * Temporary guests. A lease keeps a guest that runs no command: the guest of a stopped sandbox, or
  * a sandbox with a `purpose`. The end of the last lease stops or deletes that guest.
  */
+import pDefer from "p-defer";
 import {
   KeyedLock,
   type SandboxInfo,
@@ -96,8 +97,7 @@ export class GuestLeases {
 
   #add(id: string): Release {
     const leases = this.#open.get(id) ?? new Set();
-    let resolve: () => void;
-    const ended = new Promise<void>((done) => (resolve = done));
+    const { promise: ended, resolve } = pDefer<undefined>();
     this.#open.set(id, leases.add(ended));
     if (this.#find(id)?.status === "STOPPED") this.#diskReads.add(ended);
     const endUse = this.#deps.sandboxes.beginUse(id);

@@ -1,4 +1,5 @@
 /** The route that starts many sandboxes with one request. */
+import pDefer from "p-defer";
 import {
   assertNoProblems,
   httpRuleProblems,
@@ -86,8 +87,7 @@ const batch = route(
     const lines = openLines(clock, () => left.abort());
     const errors: unknown[] = [];
     const rows: Promise<void>[] = [];
-    let onFirst = (): void => undefined;
-    const first = new Promise<void>((resolve) => (onFirst = resolve));
+    const { promise: first, resolve: onFirst } = pDefer<undefined>();
     const onResult = (result: BatchResult): void => {
       lines.send(toEvent(result));
       if ("sandbox" in result) {

@@ -2,6 +2,7 @@
  * The target's side of a move. It fetches the source's checkpoints. After the final one it loads
  * the guest, and commits the move only when all that is left is to let the guest run.
  */
+import pDefer, { type DeferredPromise } from "p-defer";
 import {
   AppError,
   assertStartsGuests,
@@ -54,7 +55,7 @@ export class IncomingMove {
   readonly #copy: CheckpointCopy;
   readonly #abort = new AbortController();
   readonly #signal: AbortSignal;
-  #onEnded: (cleanup: Promise<void>) => void = () => undefined;
+  readonly #ended: DeferredPromise<void> = pDefer();
   #current: { readonly round: number; readonly outcome: Promise<Outcome> } | undefined;
   #progress = 0;
   #memory: MemoryReservation | undefined;
@@ -68,7 +69,7 @@ export class IncomingMove {
     this.#deps = deps;
     this.from = move.from;
     this.#arrival = new Arrival(deps, { move, subject });
-    this.ended = new Promise((resolve) => (this.#onEnded = resolve));
+    this.ended = this.#ended.promise;
     const signal = (this.#signal = AbortSignal.any([this.#abort.signal, deps.closing]));
     const { client, compress } = deps;
     const { move_id, from } = move;
@@ -129,7 +130,7 @@ export class IncomingMove {
     this.#abort.abort(new AppError("move_failed", "the move has ended"));
     this.#memory?.release();
     // If this cleanup fails, the driver removes the files at the next start.
-    this.#onEnded(settle().then(() => this.#copy.remove().catch(() => undefined)));
+    this.#ended.resolve(settle().then(() => this.#copy.remove().catch(() => undefined)));
   }
 
   async #receive(round: Round): Promise<Outcome> {

@@ -1,4 +1,5 @@
 /** Moves this node's sandboxes and volumes away, takes those of other nodes, and settles both. */
+import pDefer from "p-defer";
 import {
   AppError,
   assertCapability,
@@ -117,8 +118,7 @@ export class Moves {
    * be used until the move is settled.
    */
   async recover(): Promise<void> {
-    let proceed: () => void = () => undefined;
-    const recovered = new Promise<void>((resolve) => (proceed = resolve));
+    const { promise: recovered, resolve: proceed } = pDefer<undefined>();
     const settling: Promise<unknown>[] = [];
     await this.#deps.sandboxes.recover(async () => {
       for await (const row of readRows(this.#deps.catalog)) {
