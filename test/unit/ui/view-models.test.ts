@@ -43,7 +43,7 @@ describe("numbers and times", () => {
   });
   test("a command line is quoted when a shell requires it", () => {
     expect(commandLines.create("a b'c", "1Gi")).toBe(
-      `templatecenter tpl create-from-image --image 'a b'\\''c' --writable-layer-size 1Gi`,
+      `templatecenter tpl create-from-image --image 'a b'"'"'c' --writable-layer-size 1Gi`,
     );
   });
 });
