@@ -159,7 +159,8 @@ function continueCreation(observed: ObservedJob): JobStep {
   const artifact = findFinishedArtifact(observed);
   if (artifact === undefined) return buildArtifact(observed);
   if (job.definition !== undefined) return { name: "define_imported", artifact };
-  if (template !== undefined) return { name: "await_replicas" };
+  // The record of the template is written before the job leaves this phase and counts its nodes.
+  if (template !== undefined && job.phase !== "GENERATING_JSON") return { name: "await_replicas" };
   return { name: "define_template", built: { artifact, fresh: job.artifact_fresh === true } };
 }
 
