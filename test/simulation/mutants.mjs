@@ -607,4 +607,20 @@ export const MUTANTS = [
     scenario: "starts/stopped",
     seeds: 1,
   },
+  {
+    name: "a new leader takes a template's record for the end of the step that writes it",
+    file: "src/domain/job/job-steps.ts",
+    find: ' && job.phase !== "GENERATING_JSON"',
+    replace: "",
+    scenario: "jobs/image",
+    seeds: 2,
+  },
+  {
+    name: "a job waits for replicas although their artifact is lost",
+    file: "src/domain/job/job-steps.ts",
+    find: '? "await_replicas" : "report_loss"',
+    replace: '? "await_replicas" : "await_replicas"',
+    scenario: "jobs/lost-artifact",
+    seeds: 1,
+  },
 ];

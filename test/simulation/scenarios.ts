@@ -22,6 +22,7 @@ import { createFleetScenario } from "./fleet/scenario.ts";
 import { successors } from "./fleet/successors.ts";
 import { formation, founding } from "./formation/scenario.ts";
 import { simulateHeldNames } from "./held-names.ts";
+import { simulateJobs } from "./jobs/each-step.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
   NAMES,
@@ -529,6 +530,7 @@ export async function simulate(name: string, seed: number): Promise<Outcome> {
   const [group, kind] = name.split("/");
   if (group === "starts") return simulateStarts(kind, seed);
   if (group === "start-conflicts") return simulateConflicts(kind, seed);
+  if (group === "jobs") return simulateJobs(kind, seed);
   if (group === "held-names") return simulateHeldNames(kind, seed);
   if (group === "suspension") return simulateSuspensions(kind, seed);
   if (group === "shutdown") return simulateShutdowns(kind, seed);

@@ -222,6 +222,8 @@ export class Host {
   incarnation = 0;
   up = true;
   pausedUntil = 0;
+  /** Gets the debug lines of the log, which the trace leaves out. May cause a fault. */
+  onDebug: Log["debug"] | undefined;
   #stoodStillMs = 0;
 
   constructor(world: World, name: string) {
@@ -304,7 +306,7 @@ export class Host {
       );
     };
     const log: Log = {
-      debug: () => undefined,
+      debug: (message, fields) => this.onDebug?.(message, fields),
       info: note("info"),
       warn: note("warn"),
       error: note("error"),

@@ -5,6 +5,7 @@ import {
   AppError,
   CHUNK_SIZE_BYTES,
   SCRATCH,
+  parseStoredBuild,
   type ChunkManifest,
   type DriverSnapshot,
   type ImageSource,
@@ -98,9 +99,13 @@ export function simSource(machine: Machine): ImageSource {
   };
 }
 
-/** The only simulated build with stages is that of the empty image, for temporary guests. */
+/** Simulated steps change no files, so a build's artifact is that of its first stage's image. */
 export const simSteps: StepBuilds = {
-  make: async (_job, hooks) => ({ artifact: await hooks.image(SCRATCH), fresh: true }),
+  async make(job, hooks) {
+    const artifact = await hooks.image(parseStoredBuild(job)?.stages[0]?.image ?? SCRATCH);
+    await hooks.enter("BUILDING_EXT4", { artifact_id: artifact.artifact_id });
+    return { artifact, fresh: true };
+  },
 };
 
 export function simBuilder(machine: Machine, underWay: Set<BuildUnderWay>): RootfsBuilder {
