@@ -93,17 +93,21 @@ export async function restartDaemon(io: CliIo, dataDir: string, flags: DaemonFla
   if (record?.mode !== "detached") assertNoService(dataDir, "restart");
   const daemon = await findSettledDaemon(io, dataDir);
   if (!existsSync(join(dataDir, "daemon.json"))) return runDetached(io, flags);
-  const last =
+  const repeat =
     daemon !== undefined && record?.mode === "foreground"
-      ? "it runs in the foreground of a terminal, a container or a supervisor"
+      ? { obstacle: "it runs in the foreground of a terminal, a container or a supervisor" }
       : await prepareRepeat(io, dataDir, record);
-  if (typeof last === "string") {
+  if ("obstacle" in repeat) {
     const stop = daemon ? `run \`${formatCommand(io, dataDir, "daemon stop")}\`, and ` : "";
-    throw new AppError("invalid_request", `this command cannot restart the daemon: ${last}`, {
-      meta: { hint: `${stop}start it as before (by default: \`${startCommand(dataDir)}\`)` },
-    });
+    throw new AppError(
+      "invalid_request",
+      `this command cannot restart the daemon: ${repeat.obstacle}`,
+      {
+        meta: { hint: `${stop}start it as before (by default: \`${startCommand(dataDir)}\`)` },
+      },
+    );
   }
-  const start = { ...last, flags: { ...last.flags, ...flags, dataDir } };
+  const start = { ...repeat.start, flags: { ...repeat.start.flags, ...flags, dataDir } };
   // A mistake in the configuration must not end the daemon that runs.
   await readStartConfig(io, start);
   if (daemon !== undefined) await endDaemon(io, daemon);

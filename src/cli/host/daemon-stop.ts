@@ -62,11 +62,12 @@ async function assertCanPause(io: CliIo, dataDir: string): Promise<void> {
  * @returns why that was not possible
  */
 async function pauseWithoutDaemon(io: CliIo, dataDir: string): Promise<string | undefined> {
-  const start = await prepareRepeat(io, dataDir, await readStartRecord(dataDir));
-  if (typeof start === "string") return `this command cannot start their daemon, because ${start}`;
+  const repeat = await prepareRepeat(io, dataDir, await readStartRecord(dataDir));
+  if ("obstacle" in repeat)
+    return `this command cannot start their daemon, because ${repeat.obstacle}`;
   io.err("sandboxes run without a daemon; starting the daemon to pause them\n");
   try {
-    const { pid } = await launchDaemon(io, dataDir, start);
+    const { pid } = await launchDaemon(io, dataDir, repeat.start);
     await endDaemon(io, { pid, data_dir: dataDir }, { pause: true });
     return undefined;
   } catch (error) {
@@ -91,7 +92,7 @@ async function explainSurvivors(
   if (!existsSync(join(dataDir, "sandboxes"))) return fail(`${dataDir} has been deleted`);
   const repeat = await prepareRepeat(io, dataDir, await readStartRecord(dataDir));
   const start =
-    typeof repeat === "string"
+    "obstacle" in repeat
       ? `start the daemon as before (by default: \`${startCommand(dataDir)}\`)`
       : `run ${quote("daemon restart")}`;
   if (obstacle !== undefined) return fail(obstacle, `${start}, and then run ${quote(PAUSE)}`);

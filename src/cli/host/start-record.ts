@@ -76,33 +76,37 @@ export async function readStartRecord(dataDir: string): Promise<StartRecord | un
   }
 }
 
+/** The recorded start, or the reason why this process cannot repeat it. */
+type Repeat = { readonly start: DaemonStart } | { readonly obstacle: string };
+
 /**
  * Enters the working directory of the recorded start, because its settings may have relative paths.
- * @returns that start, or the reason why this process cannot repeat it
  */
 export async function prepareRepeat(
   { env }: CliIo,
   dataDir: string,
   record: StartRecord | undefined,
-): Promise<DaemonStart | string> {
-  if (record === undefined) return "the options of its last start are not known";
-  if (record.mode === "systemd") return "it is a service of systemd";
+): Promise<Repeat> {
+  if (record === undefined) return { obstacle: "the options of its last start are not known" };
+  if (record.mode === "systemd") return { obstacle: "it is a service of systemd" };
   // Root must neither run what another user has written, nor leave its own files in that folder.
   if ((await stat(join(dataDir, RECORD_FILE))).uid !== process.getuid?.())
-    return "it belongs to another user";
+    return { obstacle: "it belongs to another user" };
   const { boot_id, namespaces } = await readPlace();
   if (boot_id === record.boot_id && namespaces !== record.namespaces)
-    return "it was started in another container or namespace";
+    return { obstacle: "it was started in another container or namespace" };
   const own = Object.entries(record.variables).map(
     ([name, value]) => [name, value ?? env[name]] as const,
   );
   const [missing] = own.find(([, value]) => value === undefined) ?? [];
-  if (missing !== undefined) return `it needs the variable ${missing}, which is not set here`;
+  if (missing !== undefined)
+    return { obstacle: `it needs the variable ${missing}, which is not set here` };
   try {
     process.chdir(record.cwd);
   } catch {
     // Most configurations have no relative path, and work without that folder.
   }
   const others = Object.entries(env).filter(([name]) => !SETTING.test(name));
-  return { flags: { ...record.flags, dataDir }, env: Object.fromEntries([...others, ...own]) };
+  const flags = { ...record.flags, dataDir };
+  return { start: { flags, env: Object.fromEntries([...others, ...own]) } };
 }

@@ -8,10 +8,25 @@ import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
 const SLOTS = 128;
 /** Divides a page, so that the end of the process never leaves half a slot. */
 const SLOT_BYTES = 512;
-/** A slot begins with the first bytes of its request. */
-const AT = { sequence: 128, hasState: 134, state: 136, response: 144 };
-/** They may differ when the agent repeats the request. */
-const AGENT_FLAGS = { from: 36, to: 40 };
+/** A request is known by this many of its first bytes. */
+const KEY_BYTES = 128;
+/** The offsets of a slot's fields, which follow its key. */
+const AT = { sequence: KEY_BYTES, hasState: 134, state: 136, response: 144 };
+const SEQUENCE_BYTES = 6;
+/** The last field of a FUSE request's header, in which the agent marks a request as repeated. */
+const AGENT_FLAGS_OFFSET = 36;
+
+/** A guest uses its request numbers again after a rollback, so they are no sufficient key. */
+function toKey(message: Uint8Array): Buffer {
+  const key = Buffer.alloc(KEY_BYTES);
+  key.set(message.subarray(0, KEY_BYTES));
+  // A request and its repetition must have the same key.
+  key.writeUInt32LE(0, AGENT_FLAGS_OFFSET);
+  return key;
+}
+
+const hasKey = (slot: Buffer, key: Buffer): boolean => key.equals(slot.subarray(0, KEY_BYTES));
+const readSequence = (slot: Buffer): number => slot.readUIntLE(AT.sequence, SEQUENCE_BYTES);
 
 /**
  * Records the state of a file just before a change that must not be made twice.
@@ -34,21 +49,18 @@ export class ChangeJournal {
     this.#slots = Array.from({ length: SLOTS }, (_, at) =>
       bytes.subarray(at * SLOT_BYTES, (at + 1) * SLOT_BYTES),
     );
-    this.#sequence = Math.max(...this.#slots.map((slot) => slot.readUIntLE(AT.sequence, 6)));
+    this.#sequence = Math.max(...this.#slots.map(readSequence));
   }
 
   /** @param change returns the response, also for a failure */
   applyOnce(message: Uint8Array, isRepeated: boolean, change: (note: NoteState) => Buffer): Buffer {
-    // A guest uses its request numbers again after a rollback, so they are no sufficient key.
-    const key = Buffer.concat([message], AT.sequence).fill(0, AGENT_FLAGS.from, AGENT_FLAGS.to);
-    const known = isRepeated
-      ? this.#slots.find((one) => key.compare(one, 0, key.length) === 0)
-      : undefined;
+    const key = toKey(message);
+    const known = isRepeated ? this.#slots.find((slot) => hasKey(slot, key)) : undefined;
     const slot = known ?? this.#takeSlot(key);
     const length = slot.readUInt32LE(AT.response);
     if (length > 0) return Buffer.from(slot.subarray(AT.response, AT.response + length));
     const earlier = slot[AT.hasState] ? slot.readBigUInt64LE(AT.state) : undefined;
-    const store = () => this.#write(slot, (slot.readUIntLE(AT.sequence, 6) % SLOTS) * SLOT_BYTES);
+    const store = () => this.#write(slot, (readSequence(slot) % SLOTS) * SLOT_BYTES);
     const response = change((state) => {
       slot[AT.hasState] = 1;
       slot.writeBigUInt64LE(BigInt.asUintN(64, earlier ?? state), AT.state);
@@ -65,9 +77,12 @@ export class ChangeJournal {
   }
 
   #takeSlot(key: Buffer): Buffer {
-    const slot = Buffer.concat([key], SLOT_BYTES);
-    slot.writeUIntLE(++this.#sequence, AT.sequence, 6);
-    return (this.#slots[this.#sequence % SLOTS] = slot);
+    const slot = Buffer.alloc(SLOT_BYTES);
+    key.copy(slot);
+    this.#sequence++;
+    slot.writeUIntLE(this.#sequence, AT.sequence, SEQUENCE_BYTES);
+    this.#slots[this.#sequence % SLOTS] = slot;
+    return slot;
   }
 
   #write(bytes: Buffer, position: number): void {

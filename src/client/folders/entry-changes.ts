@@ -210,8 +210,10 @@ export class EntryChanges {
     tree.unwatch(node);
     node.generation++;
     node.isLost = true;
+    if (!node.isRecovered) return;
     // The guest may now forget the node, and with it a generation that no later process would know.
-    if (node.lookups === Infinity) node.lookups = 1;
+    node.isRecovered = false;
+    node.lookups = 1;
   }
 
   /** Skips the work if the client's previous process has changed what the name stands for. */

@@ -1,6 +1,6 @@
 /** Searches a served folder for files whose place is unknown. */
 import { type BigIntStats, readdirSync } from "node:fs";
-import { type FileNode, type FolderTree, isRecovered, statEntry, toPath } from "./folder-tree.ts";
+import { type FileNode, type FolderTree, statEntry, toPath } from "./folder-tree.ts";
 
 /** A search holds up the client's other work. */
 export const MAX_SEARCHED = 50_000;
@@ -42,7 +42,7 @@ function findPath(tree: FolderTree, wanted: FileNode): string[] | undefined {
  * descriptor, so only a file from the client's previous process is worth a search.
  */
 export function findMoved(tree: FolderTree, wanted: FileNode, place: PlaceEntry) {
-  if (wanted.isLost || !(wanted.isFolder || isRecovered(wanted))) return undefined;
+  if (wanted.isLost || !(wanted.isFolder || wanted.isRecovered)) return undefined;
   const path = findPath(tree, wanted) ?? [];
   const name = path.pop();
   wanted.isLost = name === undefined;

@@ -8,7 +8,7 @@ import { findParts } from "./find-parts.ts";
 import { FolderEntries } from "./folder-entries.ts";
 import type { FolderState } from "./folder-state.ts";
 import { FolderSummaries } from "./folder-summaries.ts";
-import { type FileNode, FolderTree, isRecovered, toPath } from "./folder-tree.ts";
+import { type FileNode, FolderTree, toPath } from "./folder-tree.ts";
 import {
   FuseRequest,
   OPCODE,
@@ -154,7 +154,7 @@ export class FolderSession {
   /** Returns the node of an open file, whose handle this process may have to open by a name. */
   locate(id: bigint): FileNode {
     const node = this.tree.get(id);
-    if (isRecovered(node)) this.hostChanges.relocate(node);
+    if (node.isRecovered) this.hostChanges.relocate(node);
     return node;
   }
 

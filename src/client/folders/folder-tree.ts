@@ -47,7 +47,13 @@ export interface FileNode extends Identity {
   readonly id: bigint;
   parent?: FileNode;
   name: string;
+  /** How often the guest has looked the node up, and has not forgotten that since. */
   lookups: number;
+  /**
+   * The guest may have the node from this client's previous process. The number of those look-ups is
+   * unknown, so the node is never forgotten.
+   */
+  isRecovered?: boolean;
   isFolder: boolean;
   /** A mount lies at or below the node. See `MountPoints`. */
   isPinned?: boolean;
@@ -64,10 +70,6 @@ export interface FileNode extends Identity {
   /** Null if the folder cannot be watched. */
   watcher?: FSWatcher | null;
 }
-
-/** Whether the guest may have the node from this client's previous process. */
-export const isRecovered = ({ id, lookups }: FileNode): boolean =>
-  lookups === Infinity && id !== ROOT_ID;
 
 export const toPath = (fd: number, name?: string): Buffer =>
   Buffer.from(`/proc/self/fd/${fd}${name === undefined ? "" : `/${name}`}`, "latin1");
@@ -129,7 +131,6 @@ export class FolderTree {
     this.#datesIds = datesIds && REUSING_TYPES.includes(statfsSync(toPath(this.#base)).type);
     this.root = Object.assign(this.add(ROOT_ID), {
       name: isFile ? Buffer.from(basename(source)).toString("latin1") : "",
-      lookups: Infinity,
       isFolder: !isFile,
     });
     this.#watch(this.root, this.#base);
@@ -246,7 +247,7 @@ export class FolderTree {
       this.unwatch(node);
       // In the same place, overlayfs may only have copied the folder to its upper layer.
       const isElsewhere = node.parent !== parent || node.name !== name;
-      if (isElsewhere && node.lookups > 0 && node.lookups < Infinity) node.generation++;
+      if (isElsewhere && node.lookups > 0 && !node.isRecovered) node.generation++;
     }
     this.move(node, parent, name);
     return Object.assign(node, this.identify(stats), {
@@ -270,7 +271,9 @@ export class FolderTree {
 
   forget(id: bigint, count: bigint): void {
     const node = this.#nodes.get(id);
-    if (node === undefined || (node.lookups -= Number(count)) > 0 || node.isPinned) return;
+    if (node === undefined || node === this.root || node.isRecovered) return;
+    node.lookups -= Number(count);
+    if (node.lookups > 0 || node.isPinned) return;
     this.#nodes.delete(id);
     this.unwatch(node);
     if (node.parent?.children?.get(node.name) === node) node.parent.children.delete(node.name);

@@ -74,8 +74,7 @@ export class HostChanges {
         const stats = --left < 0 ? undefined : statEntry(fd, name);
         if (stats === undefined) continue;
         const node = this.#mounts.place(folder, name, stats);
-        // The number of the guest's look-ups is unknown, so it cannot tell when the node is unused.
-        node.lookups = Infinity;
+        node.isRecovered = true;
         if (stats.ctimeMs >= changedSinceMs) this.#notify(inodeNotice(node.id));
         if (node.isFolder) folders.add(node);
       }

@@ -120,6 +120,18 @@ async function readSnapshotEgress(client: Client, id: string): Promise<Egress | 
   }
 }
 
+/** Returns the HTTP rules for a new sandbox's request. Without any, the snapshot's rules apply. */
+function chooseSentRules(
+  policy: SandboxPolicy,
+  requested: Egress | undefined,
+  saved: Egress | undefined,
+): Egress["rules"] {
+  if (requested?.rules !== undefined) return requested.rules;
+  // Equal rules are not sent again, because the role use may add only denials to a snapshot's.
+  if (saved !== undefined && hasPolicyRules(policy, saved.rules)) return undefined;
+  return toPolicyRules(policy);
+}
+
 /**
  * Gives a new sandbox the policy's secrets and rules. The request may close the network further,
  * and name the policy's secrets for further variables.
@@ -135,21 +147,19 @@ export async function applyPolicy<Request extends StartRequest>(
   const limited = hasPolicyNetwork(policy, network)
     ? request
     : { ...request, network: toPolicyNetwork(policy) };
+  const refuse = (subject: string, excess: string | undefined): void => {
+    if (excess !== undefined) throw new AppError("forbidden", `${subject} ${excess}`);
+  };
 
-  const asked =
-    findSecretExcess(policy, egress) ?? (egress?.rules && findRuleExcess(policy, egress));
-  if (asked !== undefined) throw new AppError("forbidden", `the new sandbox ${asked}`);
+  refuse("the new sandbox", findSecretExcess(policy, egress));
+  if (egress?.rules !== undefined) refuse("the new sandbox", findRuleExcess(policy, egress));
   const saved = await readSnapshotEgress(client, id);
-  // Equal rules are not sent again, because the role use may add only denials to a snapshot's.
-  const keepsRules = saved !== undefined && hasPolicyRules(policy, saved.rules);
-  const rules = egress?.rules ?? (keepsRules ? undefined : toPolicyRules(policy));
+  const rules = chooseSentRules(policy, egress, saved);
   // The snapshot's other rules stay behind the new rules.
   const sent = new Set(rules?.map(toRuleKey));
   const others = saved?.rules?.filter((rule) => !sent.has(toRuleKey(rule))) ?? [];
-  const kept =
-    findSecretExcess(policy, saved) ??
-    findRuleExcess(policy, { rules: [...(rules ?? []), ...others] });
-  if (kept !== undefined) throw new AppError("forbidden", `snapshot ${id} ${kept}`);
+  refuse(`snapshot ${id}`, findSecretExcess(policy, saved));
+  refuse(`snapshot ${id}`, findRuleExcess(policy, { rules: [...(rules ?? []), ...others] }));
 
   const uses = [...(policy.secrets ?? []), ...(egress?.secrets ?? [])];
   const secrets = [...new Map(uses.map((use) => [toSecretVariable(use), use])).values()];

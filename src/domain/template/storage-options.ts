@@ -19,6 +19,9 @@ export function startsFromBase({
   return on_demand === true && !needsOwnBoot(toGuestSpec(request));
 }
 
-/** Reports whether the guest is ready only after a wait, which a saved guest has behind it. */
+/**
+ * Reports whether the template has a readiness probe, a start command or a ready command. Its guest
+ * is then booted and saved once, so that each sandbox starts with that work done.
+ */
 export const needsOwnBoot = ({ probe, start }: Pick<GuestSpec, "probe" | "start">): boolean =>
-  (probe ?? start?.command ?? start?.ready) !== undefined;
+  probe !== undefined || start?.command !== undefined || start?.ready !== undefined;

@@ -69,15 +69,18 @@ export function shortList(names: readonly string[]): string {
   return names.slice(0, LISTED).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }
 
-/** Returns the redo's preview, or the reason why it is impossible. Other errors are thrown. */
-export function tryPreview(preview: () => RedoPreview): RedoPreview | string {
+/** A redo's preview, or the reason why that redo is impossible. */
+export type TriedPreview = RedoPreview | { readonly obstacle: string };
+
+/** Errors that are not the request's fault are thrown. */
+export function tryPreview(preview: () => RedoPreview): TriedPreview {
   try {
     return preview();
   } catch (error) {
     if (!isAppError(error) || error.row.status >= 500) throw error;
-    return error.code === "no_failed_template_replicas"
-      ? "No node has a replica that failed."
-      : sentence(error.message);
+    if (error.code === "no_failed_template_replicas")
+      return { obstacle: "No node has a replica that failed." };
+    return { obstacle: sentence(error.message) };
   }
 }
 

@@ -113,19 +113,24 @@ export const labelLines = (labels: Readonly<Record<string, string>>): string =>
     .join("\n");
 
 /** @returns the labels, or the error in a line */
-export function parseLabels(text: string): Labels | string {
+export function parseLabels(
+  text: string,
+): { readonly labels: Labels } | { readonly problem: string } {
   const labels: Record<string, string> = Object.create(null) as Record<string, string>;
   for (const line of text.split(/\r?\n/).filter((one) => one.trim() !== "")) {
     const at = line.indexOf("=");
     const key = line.slice(0, at).trim();
-    if (at < 0 || key === "") return `“${line.trim()}” is not a label. Write KEY=VALUE.`;
-    if (key.length > 256) return `The key ${key.slice(0, 32)}… is longer than 256 characters.`;
+    if (at < 0 || key === "")
+      return { problem: `“${line.trim()}” is not a label. Write KEY=VALUE.` };
+    if (key.length > 256)
+      return { problem: `The key ${key.slice(0, 32)}… is longer than 256 characters.` };
     const value = line.slice(at + 1).trim();
-    if (value.length > 4_096) return `The value of ${key} is longer than 4096 characters.`;
-    if (key in labels) return `${key} occurs twice.`;
+    if (value.length > 4_096)
+      return { problem: `The value of ${key} is longer than 4096 characters.` };
+    if (key in labels) return { problem: `${key} occurs twice.` };
     labels[key] = value;
   }
-  return { ...labels };
+  return { labels: { ...labels } };
 }
 
 /**

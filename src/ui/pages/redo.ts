@@ -1,10 +1,10 @@
 /** Form that chooses the replicas to make again, before the confirmation. */
 import { REDO_MODES } from "../../domain/index.ts";
-import type { RedoMode, RedoPreview, TemplateInfo } from "../../domain/index.ts";
+import type { RedoMode, TemplateInfo } from "../../domain/index.ts";
 import { statusMark } from "../fragments/bits.ts";
 import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { MODE_LABELS, type NodeChoice, type RedoForm } from "../models/redo.ts";
+import { MODE_LABELS, type NodeChoice, type RedoForm, type TriedPreview } from "../models/redo.ts";
 import { templateName } from "../models/templates.ts";
 
 export interface RedoModel {
@@ -12,22 +12,22 @@ export interface RedoModel {
   readonly form: RedoForm;
   readonly nodes: readonly NodeChoice[];
   /** Preview of the modes without selected nodes, or the reason why they are impossible. */
-  readonly all: RedoPreview | string;
-  readonly failed: RedoPreview | string;
+  readonly all: TriedPreview;
+  readonly failed: TriedPreview;
 }
 
 /** Number of nodes, or the reason why there are none. */
 function about(mode: RedoMode, { all, failed }: RedoModel): string {
   const found = mode === "ALL" ? all : mode === "NODES" ? undefined : failed;
   if (found === undefined) return "";
-  if (typeof found === "string") return found;
+  if ("obstacle" in found) return found.obstacle;
   return mode === "FAILED_NODES" ? "" : `${count(found.nodes.length, "node")} now.`;
 }
 
 function modeRow(mode: RedoMode, model: RedoModel): Html {
   const { form, failed } = model;
   const wantsFailed = mode === "FAILED_ONLY" || mode === "FAILED_NODES";
-  const isClosed = wantsFailed && typeof failed === "string";
+  const isClosed = wantsFailed && "obstacle" in failed;
   const id = `mode-${mode}`;
   const said = about(mode, model);
   return html`<div class="pick">
@@ -75,8 +75,8 @@ export function redoPage(model: RedoModel): Html {
       </div>
     </div>
     ${
-      typeof all === "string" && template.status !== "DELETING"
-        ? html`<p class="notice warn" role="status">${all}</p>`
+      "obstacle" in all && template.status !== "DELETING"
+        ? html`<p class="notice warn" role="status">${all.obstacle}</p>`
         : nothing
     }
     <form class="form card" method="get" action="${back}/redo/confirm">

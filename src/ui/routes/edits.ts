@@ -117,9 +117,9 @@ ${sent?.["labels"] ?? lines}</textarea>
   app.post("/templates/:id/labels", async (c) => {
     const form = await readForm(c);
     const wanted = parseLabels(form["labels"] ?? "");
-    if (typeof wanted === "string") return show(c, wanted, form);
+    if ("problem" in wanted) return show(c, wanted.problem, form);
     const shown = parseLabels(form["shown"] ?? "");
-    const labels = labelChanges(typeof shown === "string" ? {} : shown, wanted);
+    const labels = labelChanges("labels" in shown ? shown.labels : {}, wanted.labels);
     return act(c, submissions, async (_form, context) => {
       const template =
         Object.keys(labels).length === 0

@@ -43,7 +43,7 @@ export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
     const id = template.template_id;
     const form = readQuery(c);
     const preview = tryPreview(() => services.templates.previewRedo(id, redoRequest(form)));
-    const isBlocked = typeof preview === "string";
+    const isBlocked = "obstacle" in preview;
     return showConfirmation(ui, c, "templates", {
       title: `Make replicas of ${templateName(template)} again?`,
       effects: isBlocked ? [] : redoEffects(form, preview),
@@ -53,7 +53,7 @@ export function registerRedo(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.redo(id, form),
       back: `/ui/templates/${id}`,
       fields: join([redoFields(form), credentialFields]),
-      ...(isBlocked ? { blocked: preview } : {}),
+      ...(isBlocked ? { blocked: preview.obstacle } : {}),
     });
   });
   app.post("/templates/:id/redo", (c) =>

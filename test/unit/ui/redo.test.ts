@@ -48,10 +48,12 @@ describe("the texts", () => {
       tryPreview(() => {
         throw error;
       });
-    expect(refuse(new AppError("no_failed_template_replicas"))).toMatch(/^No node has/);
-    expect(refuse(new AppError("redo_not_allowed", "not before it was pulled"))).toBe(
-      "Not before it was pulled.",
-    );
+    expect(refuse(new AppError("no_failed_template_replicas"))).toEqual({
+      obstacle: "No node has a replica that failed.",
+    });
+    expect(refuse(new AppError("redo_not_allowed", "not before it was pulled"))).toEqual({
+      obstacle: "Not before it was pulled.",
+    });
     expect(() => refuse(new AppError("catalog_corrupt", "broken"))).toThrow("broken");
   });
   test("shorten long lists of nodes, and disable nodes that build nothing", () => {

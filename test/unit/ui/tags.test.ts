@@ -71,12 +71,18 @@ describe("the texts", () => {
   });
 
   test("labels are lines, and only changed ones are sent", () => {
-    expect(parseLabels("a=1\r\n\n b = x=y \nc=")).toEqual({ a: "1", b: "x=y", c: "" });
-    expect(parseLabels("a")).toContain("“a” is not a label");
-    expect(parseLabels("=1")).toContain("is not a label");
-    expect(parseLabels("a=1\na=2")).toBe("a occurs twice.");
-    expect(parseLabels(`${"k".repeat(300)}=1`)).toContain("longer than 256");
-    expect(parseLabels("__proto__=1")).toEqual({ ["__proto__"]: "1" });
+    expect(parseLabels("a=1\r\n\n b = x=y \nc=")).toEqual({ labels: { a: "1", b: "x=y", c: "" } });
+    expect(parseLabels("a")).toHaveProperty(
+      "problem",
+      expect.stringContaining("“a” is not a label"),
+    );
+    expect(parseLabels("=1")).toHaveProperty("problem", expect.stringContaining("is not a label"));
+    expect(parseLabels("a=1\na=2")).toEqual({ problem: "a occurs twice." });
+    expect(parseLabels(`${"k".repeat(300)}=1`)).toHaveProperty(
+      "problem",
+      expect.stringContaining("longer than 256"),
+    );
+    expect(parseLabels("__proto__=1")).toEqual({ labels: { ["__proto__"]: "1" } });
     expect(labelLines({ a: "1", b: "" })).toBe("a=1\nb=");
     expect(labelChanges({ a: "1", b: "2", c: "3" }, { a: "1", b: "5", d: "6" })).toEqual({
       b: "5",

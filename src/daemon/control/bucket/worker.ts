@@ -32,7 +32,7 @@ export interface BucketWorkerDeps extends NodeDeps<"clock" | "queues" | "catalog
 
 export function createBucketWorker(deps: BucketWorkerDeps) {
   const { catalog, nodes, bucket, files, entries, uploads, isInTouch, queues, clock } = deps;
-  let listedAt = -Infinity;
+  let listedAt: number | undefined;
   let listAfterMs: number = LIST_MS.idle;
   const listing: WorkQueue = queues.create({
     name: "bucket-listing",
@@ -45,18 +45,19 @@ export function createBucketWorker(deps: BucketWorkerDeps) {
     ],
     list: () => [""],
     isDue: () =>
+      listedAt === undefined ||
       listing.lastError() !== undefined ||
       clock.monotonic() - listedAt >= (bucket.isUp ? listAfterMs : LIST_MS.afterFailure),
     async run() {
       listAfterMs = LIST_MS.idle;
       await entries.refresh();
-      const isFirst = listedAt === -Infinity;
+      const isFirst = listedAt === undefined;
       listedAt = clock.monotonic();
       scan.hurry();
       if (isFirst) collection.add();
     },
   });
-  const isListed = () => bucket.isUp && listedAt > -Infinity;
+  const isListed = () => bucket.isUp && listedAt !== undefined;
   const scan: WorkQueue = queues.create({
     name: "bucket-scan",
     settleMs: TICK_MS,

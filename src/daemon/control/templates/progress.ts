@@ -43,7 +43,7 @@ export function createProgress(deps: {
     entries: 0,
     note: "",
   };
-  let writtenAt = -Infinity;
+  let writtenAt: number | undefined;
   let timer: { cancel(): void } | undefined;
   let ended = false;
   let replicasNote = "";
@@ -59,6 +59,7 @@ export function createProgress(deps: {
     if (ended) return;
     state = withoutUndefined({ ...state, ...next });
     if (timer !== undefined) return;
+    if (writtenAt === undefined) return write();
     const wait = writtenAt + LIMITS.progressIntervalMs - clock.monotonic();
     if (wait <= 0) write();
     else timer = clock.after(wait, write);
@@ -115,7 +116,7 @@ export function createProgress(deps: {
       if (ended) return;
       timer?.cancel();
       state = { ...state, pull_speed_bps: 0 };
-      if (writtenAt > -Infinity) write();
+      if (writtenAt !== undefined) write();
       ended = true;
     },
   };
