@@ -73,7 +73,7 @@ const LAYERS = {
   ],
 };
 
-/** The packages that the domain may import, besides node:path/posix. They do no I/O. */
+/** The packages that the domain may import, besides node:path. They do no I/O. */
 const PURE_PACKAGES = ["csv-stringify", "fastest-levenshtein", "ipaddr\\.js", "shlex", "zod"];
 
 /**
@@ -184,7 +184,7 @@ export default {
       from: { path: "^src/domain/" },
       to: {
         dependencyTypes: ["core", "npm"],
-        pathNot: [`node_modules/(${PURE_PACKAGES.join("|")})/`, "^(node:)?path/posix$"],
+        pathNot: [`node_modules/(${PURE_PACKAGES.join("|")})/`, "^(node:)?path(/posix)?$"],
       },
     },
     {
