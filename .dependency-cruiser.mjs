@@ -89,12 +89,20 @@ const ENTRANCES = [
   "client/docker-api/containers/client-data.ts",
   // Backups, bundles and buckets.
   "daemon/control/backups/read.ts",
+  "daemon/control/backups/record-lines.ts",
+  "daemon/control/backups/restore-records.ts",
+  "daemon/control/bundles/exports.ts",
   // Peers.
   // Sandboxes that arrive by a move, or from a checkpoint, a backup or the bucket.
   "daemon/control/sandboxes/hand-over.ts",
   // The conversions that wait for the use of a sandbox, or for its networks.
   "daemon/control/lifecycle/lazy-conversions.ts",
   "daemon/control/networks/member-access.ts",
+  // The conversions of templates that need more than one record.
+  "daemon/start/daemon.ts",
+  "daemon/start/services.ts",
+  "daemon/control/templates/job-template.ts",
+  "daemon/control/templates/unchanged-builds.ts",
 ];
 
 /** Matches these folders and files of `parent`. */

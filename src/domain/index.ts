@@ -64,7 +64,6 @@ export * from "./build/file-times.ts";
 export * from "./build/expand.ts";
 export * from "./build/ignore-patterns.ts";
 export * from "./build/step-context.ts";
-export * from "./build/udp-ports.ts";
 export * from "./build/step-restrictions.ts";
 export * from "./build/upload.ts";
 export type * from "./catalog/artifact-store.ts";

@@ -96,7 +96,9 @@ it("runs every image after the loss of a node, without the registry", async () =
   await nodes[2]!.killAll();
   for (const [n, image] of images.entries()) await expectRun(nodes[n % 2]!, image);
   await waitFor("two holders of each image", async () => {
-    const templates = await nodes[0]!.items("/v1/templates?label=templatecenter.run");
+    const templates = (await nodes[0]!.items("/v1/templates")).filter(
+      ({ purpose }) => purpose === "image",
+    );
     const isHeld = (one: Row) =>
       one["status"] === "READY" && String(one["desired_nodes"]) === "a,b";
     return templates.filter(isHeld).length === COUNT;

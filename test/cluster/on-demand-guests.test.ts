@@ -138,7 +138,9 @@ it("runs an image in one command on each of the nodes", async () => {
     ];
     expect(await cli("a", ...run)).toBe("ok\n");
   }
-  const made = await node("a").items("/v1/templates?label=templatecenter.run");
+  const made = (await node("a").items("/v1/templates")).filter(
+    ({ purpose }) => purpose === "image",
+  );
   expect(made).toMatchObject([{ on_demand: true, desired_nodes: { length: 2 } }]);
 });
 

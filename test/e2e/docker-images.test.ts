@@ -62,9 +62,9 @@ test("patterns select images by their names, and our commands know docker's name
   expect(await own("rmi spare")).toBe("untagged: docker.io/library/spare:latest");
 });
 
-test("an image has the released labels, and stays an image without them", async () => {
+test("an image's purpose is no label, and stays when its labels are replaced", async () => {
   const path = `/v1/templates/${webId}`;
-  expect(await own("images -q --label templatecenter.run")).toContain(webId);
+  expect((await arm.get(path))["labels"]).toEqual({});
   await arm.request("PUT", `${path}/labels`, { labels: {}, replace: true });
   const { labels, purpose } = await arm.get(path);
   expect([labels, purpose]).toEqual([{}, "image"]);

@@ -139,7 +139,9 @@ describe("an image", () => {
       "echo $FROM >> /data/runs; trap 'exit 4' TERM; echo up; while :; do sleep 0.1; done";
     const run = await cli(`run -d --name job -v runs:/data ${small} ${image} sh -c`, script);
     expect(run).toMatchObject({ code: 0, stderr: "" });
-    const templates = await daemon.items("/v1/templates?label=templatecenter.run");
+    const templates = (await daemon.items("/v1/templates")).filter(
+      ({ purpose }) => purpose === "image",
+    );
     expect(templates.map((template) => template["expire_after_s"])).toEqual([undefined]);
     const hasStarted = (times: number) => async () =>
       (await stdout("logs job")).match(/^up$/gm)?.length === times;

@@ -82,9 +82,9 @@ export class Fleet {
   }
 
   /** Starts a node of the released version, and joins it to the first one. */
-  async add(driver: Driver): Promise<TestDaemon> {
+  async add(driver: Driver, moreFlags: string[] = []): Promise<TestDaemon> {
     const [first] = this.nodes;
-    const node = await this.start(driver, "released");
+    const node = await this.start(driver, "released", moreFlags);
     if (first === undefined) return node;
     const { token } = await must(first, "POST", "/v1/cluster/join-tokens", {});
     await must(node, "POST", "/v1/cluster/join", { token });

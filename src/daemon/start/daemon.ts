@@ -23,7 +23,7 @@ import { createReadiness } from "../control/cluster/readiness.ts";
 import { limitFreeMemory, limitHeapGrowth } from "../host/process-memory.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
-import { startSharingUpgrade } from "../control/templates/sharing-upgrade.ts";
+import { startSharingUpgrade } from "../../migrations/records/sharing.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { openState, type Closers, type HostState } from "./state.ts";
 import { keepUploads } from "../control/builds/upload-copies.ts";

@@ -39,7 +39,7 @@ import { createSnapshotService } from "../control/snapshots/snapshot-service.ts"
 import type { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
-import { sharingFindings } from "../control/templates/sharing-upgrade.ts";
+import { sharingFindings } from "../../migrations/records/sharing.ts";
 import { createTagService } from "../control/templates/tags.ts";
 import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";

@@ -5,6 +5,7 @@ import {
   AppError,
   CHUNK_STORE_FOLDER,
   KeyedLock,
+  areAllUpgraded,
   noChunkStore,
   type ArtifactStore,
   type Catalog,
@@ -94,6 +95,7 @@ import { assertKnownFormats } from "./formats.ts";
 import { followCertificates } from "../../system/certificates.ts";
 import { isolatesGuests, markNewDataFolder } from "../host/guest-network.ts";
 import { migrateDataFolder } from "../../migrations/data-folder.ts";
+import { toPresentCatalog, toPresentRegisters } from "../../migrations/records/present-records.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 import { createCatchUp } from "../control/records/catch-up.ts";
@@ -367,7 +369,8 @@ export async function openState(
 /** Creates the state over any host. Touches no disk or network by itself. */
 export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): BaseState {
   const { config, log, clock, random, metrics } = deps;
-  const { dirs, catalog, membership, store, folders, meter, compress, dataChannels } = host;
+  const { dirs, membership, store, folders, meter, compress, dataChannels } = host;
+  const catalog = toPresentCatalog(host.catalog);
   const { pins = noPins, mounts = noMounts, preexisting, volumes, getUpperLayers } = host;
   const queues = new WorkQueues({
     clock,
@@ -396,7 +399,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   opened.push(() => jobLog.flush());
   const cluster = createCluster({
     nodeId: config.node_id,
-    catalog,
+    // Members exchange records in the form in which they are stored.
+    catalog: host.catalog,
     clock,
     random,
     log: log.child({ module: "cluster" }),
@@ -426,7 +430,9 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
   const inventory = new Inventory({ catalog, facts, members, hub, clock, queues });
   opened.push(async () => inventory.stop());
-  const registers = holdBackNewKinds(cluster.registers, nodes);
+  const registers = toPresentRegisters(holdBackNewKinds(cluster.registers, nodes), () =>
+    areAllUpgraded(members, nodes),
+  );
   const formation = new FormationState({
     clock,
     nodeId: config.node_id,

@@ -1,8 +1,7 @@
 /** Requests to make a template from steps: what they must agree on, and their stored form. */
 import { z } from "zod";
 import { parseModeChange } from "./file-mode.ts";
-import { unpackLongTexts } from "./long-texts.ts";
-import { unpackUdpPorts } from "./udp-ports.ts";
+import { stepRestrictionsSchema } from "./step-restrictions.ts";
 import {
   buildTemplateSchema,
   type BuildStage,
@@ -11,7 +10,6 @@ import {
   type CopyStep,
 } from "./build-steps.ts";
 import { httpProbeSchema } from "../guest/commands/container.ts";
-import { secretUsesSchema } from "../guest/egress/egress.ts";
 import { httpRuleProblems } from "../guest/egress/http-rule-checks.ts";
 import {
   type NetworkRules,
@@ -43,11 +41,13 @@ export const isBuildGuest = (sandboxId: string): boolean => sandboxId.startsWith
 const storedSchema = buildTemplateSchema.extend({
   /** Digests of the images that the first run has found, by reference. */
   image_digests: z.record(z.string(), z.string()).optional(),
+  /** In a job, this takes the place of the `step_…` fields. */
+  restrictions: stepRestrictionsSchema.optional(),
 });
 export type StoredBuild = z.infer<typeof storedSchema>;
 
 /** The parts of a build that are known before its steps. */
-const reservedSchema = storedSchema.omit({ stages: true }).partial();
+const reservedSchema = storedSchema.omit({ stages: true, restrictions: true }).partial();
 export type ReservedBuild = z.infer<typeof reservedSchema>;
 
 /** Returns what is known of a build whose steps are still to come. Undefined for other jobs. */
@@ -56,20 +56,10 @@ export function parseReservedBuild({ operation, build }: Pick<JobRecord, "operat
   return reservedSchema.parse(build ?? {});
 }
 
-/** 0.2.0 stores the `times` of a step among the digests of images, under this key. */
-const timesKey = (stage: number, step: number): string => `times of step ${stage}/${step}`;
-
 /** Returns the request of a build's job. Undefined if it has not come yet, and for other jobs. */
 export function parseStoredBuild(job: Pick<JobRecord, "build">): StoredBuild | undefined {
   if (job.build?.["stages"] === undefined) return undefined;
-  const build = unpackUdpPorts(storedSchema.parse(unpackLongTexts(job.build)));
-  for (const [stage, { steps }] of build.stages.entries()) {
-    for (const [index, step] of steps.entries()) {
-      const times = build.image_digests?.[timesKey(stage, index)];
-      if (step.type === "copy" && times !== undefined) step.times = times;
-    }
-  }
-  return build;
+  return storedSchema.parse(job.build);
 }
 
 type WithStages = Pick<BuildTemplateRequest, "stages" | "variants">;
@@ -174,16 +164,6 @@ function* restrictionProblems(request: BuildTemplateRequest): Generator<FieldPro
   if (!restrictsSteps(request)) return;
   yield* networkProblems(closeAllowList(request.step_network), "/step_network");
   yield* httpRuleProblems(request.step_rules, "/step_rules");
-  // The stored form of a restricted step has further secrets.
-  const guards = Array.from({ length: hasStepOptions(request) ? 2 : 1 }, () => ({ name: "a" }));
-  const isFull = (step: BuildStep) =>
-    step.type === "run" &&
-    !secretUsesSchema.safeParse([...guards, ...(step.secrets ?? [])]).success;
-  if (listAllStages(request).some(({ steps }) => steps.some(isFull)))
-    yield {
-      pointer: "/stages",
-      detail: `may have ${64 - guards.length} secrets in a restricted step`,
-    };
 }
 
 /** @throws AppError invalid_request naming every invalid field */
@@ -219,7 +199,7 @@ export function assertBuild(request: BuildTemplateRequest): void {
 
 /**
  * Returns the stored form of the request: without password and request id. The platform and the
- * options for storage are in other fields of the job, where 0.4.0 reads them.
+ * options for storage are in the fields that all jobs have for them.
  */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, platform: _job, ...stored } = request;

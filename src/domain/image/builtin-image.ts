@@ -10,6 +10,6 @@ export const BUILTIN_IMAGE = "builtin:busybox";
 export const isBuiltinImage = (reference: string): boolean =>
   reference.replace(/^(?:(?:index\.)?docker\.io\/)?(?:library\/)?/, "") === BUILTIN_IMAGE;
 
-/** Only a registry can provide an earlier version of an image again, by its digest. */
+/** Only a registry can provide a replaced image again, by its digest. */
 export const isRegistryImage = (reference: string): boolean =>
   splitLocalImage(reference) === undefined && !isBuiltinImage(reference);

@@ -40,7 +40,7 @@ export type InspectImageRequest = z.infer<typeof inspectImageSchema>;
 
 const texts = z.array(z.string());
 
-/** Settings that few images have. Artifacts of earlier releases lack them. */
+/** Settings that few images have. */
 export const imageExtrasSchema = z.object({
   health_check: healthCheckSchema.optional(),
   stop_signal: z.string().max(32).optional(),

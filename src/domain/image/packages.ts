@@ -11,7 +11,7 @@ export interface InstalledPackage {
   readonly version: string;
   /** Blank if it does not depend on one. */
   readonly architecture: string;
-  /** The source package of a distribution's package. Lists of earlier releases have none. */
+  /** The source package of a distribution's package. */
   readonly source?: { readonly name: string; readonly version: string };
 }
 

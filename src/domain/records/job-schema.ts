@@ -83,7 +83,7 @@ export const jobRecordSchema = z.looseObject({
   skipped_nodes: z.array(z.object({ node_id: shortTextSchema, reason: textSchema })).optional(),
   /** Snapshots and commits only: `filesystem` leaves out the sandbox's memory. */
   snapshot_mode: shortTextSchema.optional(),
-  /** Commits only: not in `commit`, where 0.3.0 refuses unknown fields. */
+  /** Commits only: the request's options for storage, which `commit` lacks. */
   commit_storage: storageRequestSchema.optional(),
   /** Snapshots only: the number of nodes that should hold it. */
   snapshot_copies: z.number().int().positive().optional(),
@@ -146,7 +146,7 @@ const registryWaitSchema = z
   .optional()
   .describe("present while the job waits for a registry that limits requests");
 
-// Not an enum, so that this version can read the progress of a later version with more reasons.
+// Not an enum, so that a new reason makes no member's progress unreadable.
 const waitingForSchema = shortTextSchema
   .optional()
   .describe(`what the job waits for: ${WAIT_REASONS.join(", ")}; \`note\` has the details`);

@@ -1,6 +1,6 @@
 /**
- * Where an artifact comes from, signed by the node that made it. Artifacts of earlier releases have
- * no provenance, and stay valid.
+ * Where an artifact comes from, signed by the node that made it. An artifact without
+ * provenance is valid too.
  */
 import { z } from "zod";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
@@ -9,7 +9,7 @@ import { sortKeys } from "./artifact.ts";
 /** Prefix of the signed bytes. The same key also signs bundles. */
 const SIGNED_PREFIX = "templatecenter provenance 1\0";
 
-/** Later releases may add fields: the signature covers all of them. */
+/** Keeps unknown fields, because the signature covers them too. */
 export const provenanceSchema = z.looseObject({
   image_ref: textSchema.describe(
     "the image's reference as it was given; for a committed sandbox, that of the sandbox's " +

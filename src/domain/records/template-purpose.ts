@@ -1,9 +1,6 @@
-/**
- * What the daemon has made a template for. Release 0.3.0 keeps this in labels, which are also all
- * that a bundle carries. The labels are therefore still written, and read where the fields lack.
- */
+/** What the daemon has made a template for. */
 import { z } from "zod";
-import { withoutFields, withoutUndefined } from "../base/fields.ts";
+import { pickFields } from "../base/fields.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 
 const digestSchema = z.string().regex(/^sha256:[0-9a-f]{64}$/, "must be a SHA-256 digest");
@@ -54,49 +51,11 @@ export const templatePurposeSchema = z.object({
 });
 export type TemplatePurpose = z.infer<typeof templatePurposeSchema>;
 
-const LABELS = {
-  key: "templatecenter.run",
-  /** Blank for an image that a build has made. */
-  digest: "templatecenter.run.digest",
-  empty: "templatecenter.volume-files",
-} as const;
+export const purposeFields = (record: TemplatePurpose): TemplatePurpose =>
+  pickFields(record, ["purpose", "image"]);
 
-interface WithPurpose extends TemplatePurpose {
-  readonly labels?: Readonly<Record<string, string>>;
-  readonly origin_sandbox_id?: string;
-}
-
-export function readPurpose(template: WithPurpose): TemplatePurpose {
-  const { purpose, image, labels = {}, origin_sandbox_id = "" } = template;
-  const { [LABELS.key]: key, [LABELS.digest]: digest } = labels;
-  if (purpose !== undefined) {
-    if (image === undefined) return { purpose };
-    // A node of 0.3.0 takes an image's name away by removing that one label.
-    const hasLostName = digest !== undefined && key === undefined;
-    return { purpose, image: hasLostName ? withoutFields(image, "key") : image };
-  }
-  // Commits may inherit labels.
-  if (digest === undefined || origin_sandbox_id !== "") return {};
-  if (labels[LABELS.empty] === "true") return { purpose: "empty" };
-  return { purpose: "image", image: withoutUndefined({ key, digest: digest || undefined }) };
-}
-
-export const isImage = (template: WithPurpose): boolean =>
-  readPurpose(template).purpose === "image";
+export const isImage = ({ purpose }: TemplatePurpose): boolean => purpose === "image";
 
 /** Reports whether the daemon has built the template for itself, and builds it again when needed. */
 export const isDerived = ({ purpose, image }: TemplatePurpose): boolean =>
   purpose === "empty" || image?.derived === true;
-
-export const toPurposeLabels = ({ purpose, image }: TemplatePurpose): Record<string, string> => ({
-  ...(image?.key !== undefined && { [LABELS.key]: image.key }),
-  ...(purpose !== undefined && { [LABELS.digest]: image?.digest ?? "" }),
-  ...(purpose === "empty" && { [LABELS.empty]: "true" }),
-});
-
-/** Returns the changed fields of a converted image that no longer has the name of its source. */
-export function withoutSourceName(template: WithPurpose): WithPurpose {
-  const { purpose, image = {} } = readPurpose(template);
-  const { [LABELS.key]: _key, ...labels } = template.labels ?? {};
-  return { purpose, image: withoutFields(image, "key"), labels };
-}

@@ -100,9 +100,9 @@ export const templateRecordSchema = z.looseObject({
   status: z.enum(TEMPLATE_STATUSES),
   display_name: shortTextSchema.optional(),
   project: ownerSchema,
-  /** All projects may run it. New templates store false, because 0.5.0 shares by default. */
+  /** All projects may run it. New templates store it, because a migration fills it in. */
   shared: z.boolean().optional(),
-  /** When an upgrade has ended that default for the template, and the record's `updated_at` then. */
+  /** When a migration has chosen false, and the record's `updated_at` then. A user's choice ends it. */
   made_private: z.looseObject({ at: timestampSchema, updated_at: timestampSchema }).optional(),
   /** Snapshots only: the access token that started the sandbox. */
   origin_token_id: shortTextSchema.optional(),
@@ -140,7 +140,7 @@ export const templateRecordSchema = z.looseObject({
   generations: z.record(shortTextSchema, z.number().int().nonnegative()).optional(),
   /** Nodes that should hold a replica. */
   desired_nodes: z.array(shortTextSchema),
-  /** Node ids or addresses that may hold it; empty for every node, including later members. */
+  /** Node ids or addresses that may hold it; empty for every node, also for those that join. */
   distribution_scope: z.array(shortTextSchema).optional(),
   /** Only `copies` nodes are desired. Others in the scope make a replica when they need one. */
   on_demand: z.boolean().optional(),
@@ -165,6 +165,12 @@ export const templateRecordSchema = z.looseObject({
   updated_at: timestampSchema,
 });
 export type TemplateRecord = z.infer<typeof templateRecordSchema>;
+
+/** Stores a decision that is final. */
+export function withSharing(template: TemplateRecord, shared: boolean): TemplateRecord {
+  const { made_private: _provisional, ...rest } = template;
+  return { ...rest, shared };
+}
 
 export type ImageState = "dropped" | "pulling" | "damaged";
 

@@ -43,15 +43,7 @@ export interface CreateRequestInput {
   readonly artifactSizeBytes: number;
   readonly image: ImageConfig;
   readonly request: CreateFromImageRequest;
-  /** The template is from a legacy release whose guests ran as root with the image's arguments. */
-  readonly isLegacy?: boolean;
 }
-
-/** Reports whether the request is from such a legacy release. New requests always name a user. */
-export const isLegacyRequest = (request: SandboxRequest | undefined): boolean => {
-  const container = request?.containers?.find((found) => found !== null);
-  return container !== undefined && container.security_context?.["user"] === undefined;
-};
 
 /** Reports whether the template was made with `with_cube_ca: false`. */
 export const declinesNodeCa = (request: SandboxRequest): boolean =>
@@ -88,7 +80,7 @@ function buildAnnotations(input: CreateRequestInput): Record<string, string> {
 }
 
 function buildContainer(input: CreateRequestInput): ContainerSpec {
-  const { request, image, isLegacy = false } = input;
+  const { request, image } = input;
   const overrides = request.container_overrides ?? {};
   const { resources } = overrides;
   return {
@@ -106,7 +98,7 @@ function buildContainer(input: CreateRequestInput): ContainerSpec {
     },
     command: overrides.command ?? [...image.entrypoint],
     // As in container engines, the image's arguments belong to its own command.
-    args: overrides.args ?? (overrides.command === undefined || isLegacy ? [...image.cmd] : []),
+    args: overrides.args ?? (overrides.command === undefined ? [...image.cmd] : []),
     envs: overrides.envs ?? sortedEnv(image.env),
     working_dir: overrides.working_dir ?? image.working_dir,
     resources: {
@@ -115,7 +107,7 @@ function buildContainer(input: CreateRequestInput): ContainerSpec {
       ...(resources?.limit === undefined ? {} : { limit: resources.limit }),
     },
     security_context: {
-      ...(isLegacy ? {} : { user: image.user }),
+      user: image.user,
       ...overrides.security_context,
       privileged: true,
       readonly_rootfs: false,

@@ -36,14 +36,14 @@ const MAKING: ReadonlySet<ReplicaStatus["phase"]> = new Set([
 ]);
 
 /** Stored facts and CubeSandbox's clients know no PENDING, and tell progress by the phase. */
-export const toLegacyStatus = (status: ReplicaStatus["status"]) =>
+export const toReadiness = (status: ReplicaStatus["status"]) =>
   status === "READY" ? status : "FAILED";
 
 /** Returns a replica's fact as the API shows it. */
 export const toReplicaView = (replica: ReplicaStatus): ReplicaStatus =>
   replicaState(replica) === "PENDING" ? { ...replica, status: "PENDING" } : replica;
 
-/** Gives the real state of a replica, whose fact has the result of `toLegacyStatus`. */
+/** Gives the real state of a replica, whose fact has the result of `toReadiness`. */
 export function replicaState({
   status,
   phase,

@@ -28,7 +28,7 @@ const storedSchema = z.looseObject({
   packages: z
     .array(z.tuple([z.enum(PACKAGE_KINDS), shortTextSchema, shortTextSchema, shortTextSchema]))
     .max(100_000),
-  /** By position in `packages`, whose rows earlier releases read only with four fields. */
+  /** By position in `packages`; null for a package without a source. */
   sources: z
     .array(z.tuple([shortTextSchema, shortTextSchema]).nullable())
     .max(100_000)
@@ -134,7 +134,7 @@ export function createPackageLists(
       throw new AppError(
         "packages_unknown",
         `the packages of artifact ${id} were not listed: they are read when an image or steps are built, ` +
-          "and neither bundles, sandboxes nor earlier releases have such a list",
+          "and neither bundles nor sandboxes have such a list",
         { meta: { artifact_id: id } },
       );
     },

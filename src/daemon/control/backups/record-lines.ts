@@ -13,7 +13,9 @@ import {
   type ClusterConfig,
   type LogicalKind,
   type RecordKind,
+  type RecordValues,
 } from "../../../domain/index.ts";
+import { toPreviousRecord, upgradeRecord } from "../../../migrations/records/record-forms.ts";
 import { LINE_BYTES, checked, invalid, parseJson } from "./format.ts";
 
 /** A record in the form in which the catalog stores it. */
@@ -77,8 +79,12 @@ function toSaved(record: StoredRecord): SavedRecord | undefined {
 export function parseLine(line: string): SavedRecord | undefined {
   const { kind, id, value } = checked(lineSchema, parseJson(line, "a record"), "a record");
   const what = `${kind} ${JSON.stringify(id.slice(0, 256))}`;
-  const schema: z.ZodType<StoredRecord["value"]> = ENTRY_SCHEMAS[kind];
-  return toSaved({ kind, id, value: checked(schema, value, what) });
+  const schema: z.ZodType<RecordValues[RecordKind]> = ENTRY_SCHEMAS[kind];
+  const stored = checked(schema, value, what);
+  const present = upgradeRecord(kind, stored);
+  // The schema has not seen the fields that the stored form hides.
+  if (present !== stored) checked(schema, present, what);
+  return toSaved({ kind, id, value: present });
 }
 
 /**
@@ -88,7 +94,9 @@ export function parseLine(line: string): SavedRecord | undefined {
  */
 export function formatLine(record: StoredRecord): string {
   if (toSaved(record) === undefined) return "";
-  const line = `${JSON.stringify(record)}\n`;
+  // Every reader of the backup's version must find the restrictions of secrets and builds.
+  const value = toPreviousRecord(record.kind, record.value as RecordValues[RecordKind]);
+  const line = `${JSON.stringify({ ...record, value })}\n`;
   if (!isTooDeep(line) && Buffer.byteLength(line) <= LINE_BYTES) return line;
   throw invalid(`${record.kind} ${record.id} is too large or nested too deeply`);
 }

@@ -22,10 +22,10 @@ import {
   awaitsRestore,
   type ArtifactRecord,
 } from "../../../domain/index.ts";
+import { isUndecided, listRecordedUses } from "../../../migrations/records/template-uses.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { isUndecided, listRecordedUses } from "../records/template-uses.ts";
 import type { Provenances } from "../artifacts/provenance.ts";
 
 export interface RecordDeps extends NodeDeps<"clock" | "catalog" | "records"> {

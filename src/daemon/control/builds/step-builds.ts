@@ -37,7 +37,6 @@ import {
   toMachineKey,
   toPartedImage,
   toStepRulesPurpose,
-  unpackRestrictions,
 } from "../../../domain/index.ts";
 import type { ImageSupply } from "../artifacts/image-supply.ts";
 import { compactManifest } from "../../../formats/packs/compact-manifest.ts";
@@ -298,7 +297,7 @@ class StepBuild {
       guestVersions,
       toMachineKey(extra),
       ...this.#owner,
-      // Other builds expect the mounts of earlier steps, and 0.3.0 would leave out such a disk.
+      // Other builds expect the mounts of earlier steps.
       ...(usesBase ? [{ usesBase }] : []),
       // Limits stay in saved memory, so not even the result of a copy suits a build without them.
       ...(ulimits === undefined ? [] : [{ ulimits }]),
@@ -486,8 +485,8 @@ function requireImageConfig({ artifact_id: id, image_config }: ArtifactRecord): 
 }
 
 /** @throws AppError as `EgressPolicies.plan` */
-async function openRestrictions(deps: StepBuildDeps, stored: StoredBuild, { project }: JobRecord) {
-  const { build, network, rules: encrypted, options } = unpackRestrictions(stored);
+async function openRestrictions(deps: StepBuildDeps, build: StoredBuild, { project }: JobRecord) {
+  const { network, rules: encrypted, options } = build.restrictions ?? {};
   if ((network ?? encrypted ?? options) === undefined) return { build, restrictions: {} };
   const text = encrypted && (await deps.secretKeys.decrypt(encrypted, toStepRulesPurpose(project)));
   const rules = text === undefined ? undefined : (JSON.parse(text) as HttpRule[]);

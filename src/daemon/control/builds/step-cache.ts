@@ -28,7 +28,7 @@ export interface StepResult {
   readonly snapshot: DriverSnapshot;
   /** The project in whose disk quota the result counts. */
   readonly project?: string | undefined;
-  /** Digest of the root filesystem below the snapshot. Absent in results of 0.3.0. */
+  /** Digest of the root filesystem below the snapshot. Without it, no parent is kept for the result. */
   readonly parent?: string | undefined;
   /** Request paths (stage-keys.ts) whose last key also finds this result, the newest last. */
   readonly aliases?: readonly (readonly string[])[] | undefined;

@@ -17,6 +17,7 @@ import {
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import { withTemplateLabels } from "../../../migrations/records/purposes.ts";
 import type { Signer } from "../../../gossip/index.ts";
 import type { ImageSupply } from "../artifacts/image-supply.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -214,6 +215,7 @@ export function createExports(deps: ExportDeps) {
       } finally {
         await snapshot?.release?.();
       }
+      const madeFor = records.get("template", record.variant_of ?? "") ?? record;
       const manifest: BundleManifest = {
         format: BUNDLE_FORMAT,
         version: BUNDLE_VERSION,
@@ -225,7 +227,7 @@ export function createExports(deps: ExportDeps) {
           key: signer.key,
           program: `templatecenter ${deps.version}`,
         },
-        template: portableTemplate(record),
+        template: portableTemplate(withTemplateLabels(record, madeFor)),
         artifact: portableArtifact(artifact),
         compat: replicaVersions(id),
         ...(snapshot === undefined

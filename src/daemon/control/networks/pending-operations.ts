@@ -29,11 +29,10 @@ const operationSchema = z.object({
   operation_id: z.string(),
   kind: z.enum(["pause", "resume", "fork", "delete"]),
   actor: z.string(),
-  /** 0.3.0 has copied all fields of a record into its forks. */
   network_id: z.string(),
   /** The members that are left to settle. */
   members: z.array(targetSchema),
-  /** Only 0.4.0 fills `copies`, with those whose ids a node of 0.3.0 has chosen. */
+  /** `copies` has those whose ids do not follow from the operation's id. */
   fork: z
     .object({ count: z.number(), names: z.array(z.string()), copies: z.array(targetSchema) })
     .optional(),
@@ -74,9 +73,7 @@ export type PendingDeps = NodeDeps<
 >;
 
 export const listOperations = (network: NetworkRecord | undefined): Operation[] =>
-  (z.array(operationSchema).safeParse(network?.["operations"] ?? []).data ?? []).filter(
-    ({ network_id }) => network_id === network?.network_id,
-  );
+  z.array(operationSchema).safeParse(network?.["operations"] ?? []).data ?? [];
 
 const changesStatus = ({ kind }: OperationPlan): boolean => kind === "pause" || kind === "resume";
 

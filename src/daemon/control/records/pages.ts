@@ -17,21 +17,18 @@ export interface Row<T> {
   readonly item: T;
 }
 
-/**
- * Marks the tokens of lists that earlier releases sorted by the last change. Theirs are refused,
- * because they name no position in the present order.
- */
+/** Marks the tokens of lists that are sorted by age. Other tokens name no position in that order. */
 export const BY_AGE = "created ";
 
 const encodeToken = (key: string, mark: string): string =>
   Buffer.from(`${mark}${key}`, "utf8").toString("base64url");
 
-/** @throws AppError invalid_request for a token of another list or of an earlier order */
+/** @throws AppError invalid_request for a token of another list or order */
 export function keyOfToken(token: string | undefined, mark = ""): string | undefined {
   if (token === undefined) return undefined;
   const text = Buffer.from(token, "base64url").toString("utf8");
   if (encodeToken(text, "") === token && text.startsWith(mark)) return text.slice(mark.length);
-  const detail = "is not a token of this list, or from an earlier release";
+  const detail = "is not a token of this list";
   throw new AppError("invalid_request", "invalid next_token: read the list from its start again", {
     meta: { errors: [{ pointer: "/next_token", detail }] },
   });

@@ -5,7 +5,7 @@ import {
   type ReplicaStatus,
   type TemplateRecord,
   keepBound,
-  toLegacyStatus,
+  toReadiness,
   wantedGeneration,
 } from "../../../domain/index.ts";
 import type { Facts } from "../records/records.ts";
@@ -66,7 +66,7 @@ export async function publishReplica(
     // Sandboxes of the replaced replica may still read the image from other nodes.
     ...(current?.on_demand === true && change.status !== "READY" ? { on_demand: true } : {}),
     ...change,
-    status: toLegacyStatus(change.status),
+    status: toReadiness(change.status),
   };
   const value = change.status === "READY" ? replica : keepBound(current, replica);
   await facts.put("replica", id, value, { local });

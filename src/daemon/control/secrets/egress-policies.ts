@@ -67,7 +67,7 @@ function assertMayReplace(
     throw needsWrite("replacing these HTTP rules or this proxy");
 }
 
-/** 0.3.0 would take a `*` inside a path for an ordinary character, so it cannot decrypt such rules. */
+/** Stored rules can be decrypted only with the purpose that they were encrypted for. */
 const toRulesPurpose = (project: string | undefined, { rules = [] }: EgressRules) => [
   "rules",
   project,
@@ -214,7 +214,7 @@ export class EgressPolicies {
       .map(async (secret) => ({
         name: secret.name,
         hosts: secret.hosts,
-        rules: secret.restricted?.rules,
+        rules: secret.rules,
         placeholders: egress.secrets
           .filter(({ name }) => name.toLowerCase() === secret.name.toLowerCase())
           .map(({ placeholder }) => placeholder),

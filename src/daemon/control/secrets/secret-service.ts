@@ -1,6 +1,7 @@
 /** Creates, changes and deletes the records of secrets. */
 import {
   AppError,
+  type Encrypted,
   type SecretInfo,
   type SecretRecord,
   type SecretService,
@@ -10,6 +11,7 @@ import {
   projectNameSchema,
   secretNameSchema,
   secretRuleProblems,
+  secretSchema,
   splitName,
   timestampNow,
   putRulesFirst,
@@ -19,7 +21,6 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { SecretKeys } from "./secret-keys.ts";
-import { describeSecret, toSecretPurpose, toSecretRecord } from "./secret-record.ts";
 import type { SecretUserFinder } from "./secret-users.ts";
 
 /** Of one project. Every node holds all records. */
@@ -28,6 +29,25 @@ const MAX_RULES_BYTES = 16_384;
 
 export interface SecretDeps extends NodeDeps<"clock" | "random" | "records"> {
   readonly secretKeys: Pick<SecretKeys, "encrypt" | "decrypt" | "isLost">;
+}
+
+const describeSecret = (record: SecretRecord): SecretInfo => secretSchema.parse(record);
+
+function toSecretRecord(info: SecretInfo, encrypted: Encrypted): SecretRecord {
+  const { rules = [], ...rest } = info;
+  return rules.length === 0 ? { ...rest, encrypted } : { ...info, encrypted };
+}
+
+/** With the hosts and the rules, so that an edited backup does not send the value elsewhere. */
+function toSecretPurpose({ project, secret_id, hosts, rules = [] }: SecretInfo): unknown[] {
+  const scopes = rules.map((rule) => [
+    rule.action,
+    rule.methods,
+    rule.scheme,
+    rule.host,
+    rule.path,
+  ]);
+  return ["secret", project, secret_id, hosts, ...scopes];
 }
 
 const notFound = (name: string) =>
@@ -59,7 +79,7 @@ export async function readSecret(
 
 /** @throws AppError secret_key_missing, invalid_request */
 export const decryptSecret = ({ secretKeys }: SecretDeps, record: SecretRecord): Promise<string> =>
-  secretKeys.decrypt(record.encrypted, toSecretPurpose(describeSecret(record)));
+  secretKeys.decrypt(record.encrypted, toSecretPurpose(record));
 
 function assertRules({ rules = [], hosts }: SecretInfo): void {
   assertNoProblems(secretRuleProblems(rules, hosts));
@@ -92,7 +112,7 @@ async function updateSecret(
     toSecretKey(before.project, before.name),
     (current) =>
       current?.encrypted.data === before.encrypted.data
-        ? { ...withoutFields(current, "restricted"), ...toSecretRecord(info, encrypted) }
+        ? { ...withoutFields(current, "rules"), ...toSecretRecord(info, encrypted) }
         : undefined,
   );
   if (stored?.secret_id !== before.secret_id) throw notFound(before.name);

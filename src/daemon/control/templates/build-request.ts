@@ -28,12 +28,12 @@ import {
   storedBuild,
   timestampNow,
   toImageRequest,
-  packUdpPorts,
-  packRestrictions,
+  hasStepOptions,
   restrictsSteps,
   toStepRulesPurpose,
   withBuildNetworks,
   withWayOut,
+  withoutUndefined,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
@@ -104,11 +104,14 @@ async function withStoredRestrictions(
   project: string | undefined,
 ): Promise<StoredBuild> {
   if (!restrictsSteps(build)) return build;
-  const { step_rules } = build;
+  const { step_network: network, step_rules, step_hosts, step_ulimits, ...rest } = build;
   const rules =
     step_rules &&
     (await secretKeys.encrypt(JSON.stringify(step_rules), toStepRulesPurpose(project)));
-  return packRestrictions(build, rules);
+  const options = hasStepOptions(build)
+    ? withoutUndefined({ hosts: step_hosts, ulimits: step_ulimits })
+    : undefined;
+  return { ...rest, restrictions: withoutUndefined({ network, rules, options }) };
 }
 
 function createJob(
@@ -237,7 +240,7 @@ export async function submitBuild(
     ...madeFor,
     // E2B's clients reserve their builds. Their tags, such as `redis:latest`, are not meant for docker.
     ...(reserved === undefined && build.tags !== undefined && { names_images: true }),
-    build: packUdpPorts(await withStoredRestrictions(deps, build, project)),
+    build: await withStoredRestrictions(deps, build, project),
     ...platform,
     request: image,
     source_image_ref: image.source_image_ref,

@@ -7,7 +7,6 @@ import {
   findMinMemoryMib,
   isActiveJob,
   isInService,
-  readPurpose,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { jobEndInTime } from "../jobs/job-end.ts";
@@ -32,7 +31,7 @@ export async function ensureEmptyImage(
   const known = [...records.list("template")].find(
     (template) =>
       isOwn(template) &&
-      readPurpose(template).purpose === "empty" &&
+      template.purpose === "empty" &&
       isInService(template) &&
       deps.isAvailable(records.get("artifact", template.artifact_id ?? "")) &&
       deps.canStart(template.template_id),

@@ -24,7 +24,7 @@ export interface ImageName {
 }
 
 export const DEFAULT_NAMESPACE = "docker.io/library/";
-/** 0.4.0 reads the records `image.…`. Its pulls move no record, so it must not find this kind. */
+/** Start of the ids of the records that pulls write. Those of given names begin with `image`. */
 const PULLED = "pulled";
 
 /** A reference has characters that a tag can't have. */

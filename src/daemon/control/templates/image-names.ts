@@ -12,10 +12,11 @@ import {
   isShared,
   qualifiedName,
   timestampNow,
-  withoutSourceName,
+  withoutFields,
   type RemoveImageOptions,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { UNCHANGED } from "../records/records.ts";
 import {
   chooseRequestTime,
   deleteImageName,
@@ -137,18 +138,17 @@ export class ImageNames {
     return listLostTags(records, template, [qualifiedName(this.#project, reference)]).length > 0;
   }
 
-  /** Earlier versions of a converted image would otherwise get the name back. */
+  /** The images that were pulled before would otherwise get the name back. */
   async #removeName(image: string): Promise<void> {
     const { records, imageTable, clock } = this.#deps;
     const name = { project: this.#project, image };
     for (const template of imageTable.listFromSource(name)) {
       if (findSourceName(template) !== image) continue;
       const updated_at = timestampNow(clock);
-      await records.update(
-        "template",
-        template.template_id,
-        (current) => current && { ...current, ...withoutSourceName(current), updated_at },
-      );
+      await records.update("template", template.template_id, (current) => {
+        if (current?.image === undefined) return UNCHANGED;
+        return { ...current, image: withoutFields(current.image, "key"), updated_at };
+      });
     }
     await deleteImageName(records, name);
   }

@@ -6,9 +6,7 @@ import {
   type TemplateRecord,
   isBuiltinImage,
   isRegistryImage,
-  readPurpose,
   splitLocalImage,
-  toPurposeLabels,
 } from "../../../domain/index.ts";
 
 export function splitReference(reference: string) {
@@ -20,15 +18,14 @@ export function splitReference(reference: string) {
 /** Undefined unless the image has come from a registry, or is the built-in image. */
 export function findRepository(template: TemplateRecord): string | undefined {
   const { image_info = "" } = template;
-  if (!readPurpose(template).image?.digest || splitLocalImage(image_info) !== undefined)
-    return undefined;
+  if (!template.image?.digest || splitLocalImage(image_info) !== undefined) return undefined;
   return splitReference(image_info).repository;
 }
 
 /** Returns the reference by which the image was pulled, unless `rmi` has taken that name away. */
 export function findSourceName(template: TemplateRecord): string | undefined {
   const repository = findRepository(template);
-  const { key, digest } = readPurpose(template).image ?? {};
+  const { key, digest } = template.image ?? {};
   if (repository === undefined || key === undefined) return undefined;
   return repository + (splitReference(template.image_info ?? "").tag || `@${digest ?? ""}`);
 }
@@ -38,15 +35,14 @@ export const findStoredDigest = ({ variant_source = "", image_info = "" }: Templ
   splitReference(variant_source).digest ?? splitReference(image_info).digest;
 
 /**
- * Returns the digest of the image whose files the template has. Release 0.4.0 recorded what the tag
- * named at the request, and converted what the tag named later. Anybody can also write that digest
- * into a label. So the recorded digest counts only if the conversion confirms it.
+ * Returns the digest of the image whose files the template has. A digest that is not `verified`
+ * is only a claim, such as that of an imported bundle, so it counts only if the conversion confirms it.
  */
 export function findConvertedDigest(
   catalog: Catalog,
   template: TemplateRecord,
 ): string | undefined {
-  const { digest, verified } = readPurpose(template).image ?? {};
+  const { digest, verified } = template.image ?? {};
   const { image_info = "", artifact_id = "", job_id = "" } = template;
   const { repository, tag, digest: ofSource } = splitReference(image_info);
   if (!digest || verified === true || !isRegistryImage(repository + tag)) return digest;
@@ -74,14 +70,11 @@ export function findPinnedReference(
 export function correctDigest(
   catalog: Catalog,
   template: TemplateRecord,
-  { image, labels, warning }: TemplateInfo,
+  { image, warning }: TemplateInfo,
 ): Partial<TemplateInfo> | undefined {
   const digest = findConvertedDigest(catalog, template);
   if (digest === undefined || digest === image?.digest) return undefined;
-  const fields = {
-    image: { ...image, digest },
-    labels: { ...labels, ...toPurposeLabels({ purpose: "image", image: { digest } }) },
-  };
+  const fields = { image: { ...image, digest } };
   // A bundle lacks the digest of the index, so an import's recorded digest is probably right.
   if (template.imported_at !== undefined) return fields;
   const text = `the image is ${digest}, but was recorded as ${image?.digest ?? ""}: its tag may have moved during the pull`;

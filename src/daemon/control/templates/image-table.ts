@@ -1,7 +1,7 @@
 /**
  * The table of image names: the one place that says which template a name means, and which names a
- * template has. Pulls of earlier releases and imports have stored no name. Such a name means the
- * newest template that was converted from it.
+ * template has. An import stores no name. A name without a record means the newest template that
+ * was converted from it.
  */
 import {
   CLUSTER,
@@ -13,7 +13,6 @@ import {
   isInService,
   isShared,
   qualifiedName,
-  readPurpose,
 } from "../../../domain/index.ts";
 import { KeyIndex, followKind } from "../records/key-index.ts";
 import { type ImageName, isPullRecord, listNameRecords } from "./image-name-records.ts";
@@ -60,7 +59,7 @@ export class ImageTable {
         const template = this.#getTemplate(id);
         const repository = template && findRepository(template);
         if (template === undefined || repository === undefined) return [];
-        const digests = [readPurpose(template).image?.digest, findStoredDigest(template)];
+        const digests = [template.image?.digest, findStoredDigest(template)];
         const pinned = digests.map((digest) => digest && `${repository}@${digest}`);
         return [findSourceName(template), ...pinned].flatMap((reference) =>
           reference ? qualifiedName(template.project, reference) : [],
@@ -90,11 +89,11 @@ export class ImageTable {
       step = records.find(isPullRecord)?.history.findLast((one) => one.pulled_digest !== undefined);
     }
     if (step === undefined) return { template: sources[0] };
-    // A member of 0.4.0 pulls without storing the name, and its `rmi` removes only the key.
+    // A newer image without a record of its name, such as an imported image, takes the name.
     const later = sources.find((one) => !one.image?.verified && one.created_at > step.asked_at);
     if (later !== undefined) return { template: later, pulledDigest: this.#findDigest(later) };
     const { pulled_digest: pulledDigest } = step;
-    if (target && readPurpose(target).image?.key) return { template: target, pulledDigest };
+    if (target && target.image?.key) return { template: target, pulledDigest };
     return {
       template: sources.find((one) => this.#findDigest(one) === pulledDigest),
       pulledDigest,
@@ -112,7 +111,7 @@ export class ImageTable {
   /** Returns the template of a name that stands for no image of that name's registry. */
   findGiven(name: ImageName): TemplateRecord | undefined {
     const { template, isGiven } = this.find(this.resolve(name));
-    // `docker pull` of 0.4.0 has stored some names as `docker tag` does.
+    // A name that was given to the image of its own source still stands for that source.
     return isGiven && template && findSourceName(template) !== name.image ? template : undefined;
   }
 

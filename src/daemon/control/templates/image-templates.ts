@@ -25,7 +25,6 @@ import {
   tcpPorts,
   toGuestSize,
   toGuestSpec,
-  toPurposeLabels,
   type JobInfo,
   type JobRecord,
   type TemplateRecord,
@@ -144,7 +143,6 @@ export const toBuiltImage = (
   madeFor: TemplatePurpose,
 ): CreateFromImageRequest => ({
   ...request,
-  labels: { ...request.labels, ...toPurposeLabels(madeFor) },
   container_overrides: { ...request.container_overrides, command: [], args: [] },
   ...toStorageOptions(nodes, isDerived(madeFor)),
 });
@@ -266,7 +264,6 @@ export async function ensureImageTemplate(
     {
       request_id: `run-${key}`,
       source_image_ref: reference,
-      labels: toPurposeLabels(madeFor),
       ...login,
       ...withDefaultSize(settings, defaultSize),
       ...toStorageOptions(nodes, isRegistryImage(reference)),

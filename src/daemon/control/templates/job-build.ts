@@ -10,7 +10,6 @@ import {
   type Waiter,
   parseStoredBuild,
   unsupportedError,
-  packUdpPorts,
 } from "../../../domain/index.ts";
 import type { StepBuildHooks } from "../builds/step-builds.ts";
 import { listBuilders } from "./job-capacity.ts";
@@ -76,7 +75,7 @@ export async function runBuild(run: JobRun, job: JobRecord): Promise<BuiltArtifa
       const named = {
         artifact_ids: [...new Set([...(known.artifact_ids ?? []), spec.artifactId])],
       };
-      await enter("PULLING", { ...named, build: packUdpPorts({ ...build, image_digests }) });
+      await enter("PULLING", { ...named, build: { ...build, image_digests } });
       progress.layers(found);
       const hooks = {
         signal,

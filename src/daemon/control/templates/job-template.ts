@@ -12,14 +12,13 @@ import {
   generateCreateRequest,
   getArchitecture,
   imageInfo,
-  isLegacyRequest,
   isSameTemplate,
   needsOwnBoot,
   nextRedoGeneration,
   portableTemplateSchema,
   projectField,
+  purposeFields,
   qualifiedName,
-  readPurpose,
   sleepField,
   isBuiltinImage,
   isRegistryImage,
@@ -27,6 +26,7 @@ import {
   storageOptions,
   toGuestSpec,
 } from "../../../domain/index.ts";
+import { keepEarlyCommand } from "../../../migrations/records/early-commands.ts";
 import { firstRequestedAt, listTemplateJobs } from "../jobs/find-jobs.ts";
 import { toNewTemplate } from "../quotas/template-quota.ts";
 import { firstNodes, targetNodes } from "../records/nodes.ts";
@@ -64,7 +64,7 @@ export async function defineTemplate(
   const isPlaced = before?.job_id === jobId && scope.length > 0;
   const all = run.deps.nodes.all();
   const { built_on: builder = "" } = artifact;
-  const madeFor = withConvertedDigest(readPurpose({ ...job, labels: request.labels }), job);
+  const madeFor = withConvertedDigest(purposeFields(job), job);
   // A user waits for an image, so its further holders are added when it is in service.
   const staysHere =
     fresh &&
@@ -179,19 +179,19 @@ function madeFrom(
   if (artifact.image_config === undefined) {
     throw new AppError("internal", `the image configuration of ${artifact.artifact_id} is missing`);
   }
+  const input = {
+    templateId: job.template_id,
+    artifactId: artifact.artifact_id,
+    fingerprint: artifact.template_spec_fingerprint,
+    artifactDigest: artifact.digest,
+    artifactSizeBytes: artifact.ext4_size_bytes,
+    image: artifact.image_config,
+    request: requireRequest(job),
+  };
   return {
     artifact_id: artifact.artifact_id,
     image_info: imageInfo(findSourceReference(job, artifact), artifact.source_image_digest),
-    request: generateCreateRequest({
-      templateId: job.template_id,
-      artifactId: artifact.artifact_id,
-      fingerprint: artifact.template_spec_fingerprint,
-      artifactDigest: artifact.digest,
-      artifactSizeBytes: artifact.ext4_size_bytes,
-      image: artifact.image_config,
-      request: requireRequest(job),
-      isLegacy: isLegacyRequest(current?.request),
-    }),
+    request: keepEarlyCommand(generateCreateRequest(input), input, current?.request),
   };
 }
 

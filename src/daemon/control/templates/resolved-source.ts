@@ -13,8 +13,8 @@ export interface ResolvedSourceDeps {
 }
 
 /**
- * An earlier run precedes the request, because a job of 0.4.0 may have converted another image than
- * its request had found. A build has the digests of its stages in its own request.
+ * What a run has resolved precedes what the request has found, because the job's artifact is of that
+ * image. A build has the digests of its stages in its own request.
  */
 function findDigest(job: JobRecord, reference: string): string | undefined {
   if (reference !== job.request?.source_image_ref || !isRegistryImage(reference)) return undefined;

@@ -27,6 +27,7 @@ import {
   type TemplateService,
   type Owned,
   toPlainDetail,
+  withSharing,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
@@ -41,7 +42,6 @@ import {
 } from "./image-name-records.ts";
 import { findSourceName } from "./image-origin.ts";
 import { isNamedAfterSource } from "./image-parents.ts";
-import { withSharing } from "./sharing-upgrade.ts";
 import { findTag } from "./template-names.ts";
 
 export interface TagDeps extends NodeDeps<"clock" | "random" | "catalog" | "records"> {
@@ -341,7 +341,7 @@ export async function claimTags(records: Records, job: JobRecord, at: string): P
 export async function dropForgottenTags(records: Records): Promise<void> {
   const isKnown = (id: string) => records.get("template", id) !== undefined;
   const forgotten = [...records.list("tag")].filter((tag) => isForgotten(tag, isKnown));
-  // Without the record of its last pull, a name would mean an earlier version again.
+  // Without the record of its last pull, a name would mean an outdated image again.
   const templates = forgotten.some(isPullRecord) ? [...records.list("template")] : [];
   const sources = new Set(
     templates.map((one) => qualifiedName(one.project, findSourceName(one) ?? "")),

@@ -18,7 +18,6 @@ import {
   type TemplateInfo,
   type TemplateRecord,
   type TemplatePurpose,
-  readPurpose,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstRequestedAt } from "../jobs/find-jobs.ts";
@@ -93,7 +92,7 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
     listKeys(id) {
       const template = getTemplate(id);
       const sources = template ? [template] : builds.of(id).map(deps.toPseudoTemplate);
-      return sources.flatMap((source) => readPurpose(source).image?.key ?? []);
+      return sources.flatMap((source) => source.image?.key ?? []);
     },
   });
   /** Each pull looks for its image's templates, so that must not take a pass over all. */
@@ -216,7 +215,7 @@ export function templateFilter(
     (filter.artifact_id === undefined
       ? info.variant_of === undefined
       : info.artifact_id === filter.artifact_id) &&
-    (filter.image_key === undefined || readPurpose(info).image?.key === filter.image_key) &&
+    (filter.image_key === undefined || info.image?.key === filter.image_key) &&
     (filter.kind === undefined || info.kind === filter.kind) &&
     (status === undefined || info.status === status) &&
     (wanted === undefined ||

@@ -99,14 +99,13 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     const platform = checkPlatform(deps.nodes.all(), request);
     const requestId = request.request_id ?? context.requestId;
     const isShared = context.joins === true;
+    const about = { project: context.caller?.project, digest: madeFor.image?.digest };
     const job = {
       ...newJob(stored, requestId),
       ...platform,
       ...madeFor,
       ...projectField(context.caller),
-      ...(isShared
-        ? { job_id: deriveJobId(records, stored, requestId, context.caller?.project) }
-        : {}),
+      ...(isShared ? { job_id: deriveJobId(records, stored, requestId, about) } : {}),
     };
     // A repeated request joins a job that has its quota already.
     if (records.get("job", job.job_id) === undefined)

@@ -8,18 +8,16 @@ import {
   type JobRecord,
   SCRATCH,
   type StoredBuild,
-  type TemplateRecord,
-  findBuildParent,
   isImage,
   isInService,
   listAllStages,
   mapStages,
   neededStages,
-  parseStoredBuild,
   sortKeys,
   withoutFields,
   withoutTimes,
 } from "../../../domain/index.ts";
+import { readBuildKey } from "../../../migrations/records/build-keys.ts";
 import { sha256 } from "../builds/step-cache.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { JobLog } from "../jobs/job-log.ts";
@@ -49,18 +47,11 @@ const isForced = (build: StoredBuild): boolean =>
 
 /** Returns the newest, so that a build without the cache replaces the earlier results. */
 function findImage({ records }: UnchangedBuildDeps, job: JobRecord, build: StoredBuild) {
-  const parent = findBuildParent(build);
-  const readKey = ({ image, image_info = "", job_id = "" }: TemplateRecord) => {
-    if (image?.build_key !== undefined || !image_info.startsWith(parent)) return image?.build_key;
-    // A node of 0.3.0 has received the build, or written the record.
-    const earlier = records.get("job", job_id);
-    const steps = earlier && parseStoredBuild(earlier);
-    return steps && toBuildKey(steps, earlier.platform);
-  };
+  const keyDeps = { getJob: (id: string) => records.get("job", id), toBuildKey };
   return [...records.list("template")]
     .filter((template) => template.project === job.project && template.variant_of === undefined)
     .filter((template) => isImage(template) && isInService(template))
-    .filter((template) => readKey(template) === job.image?.build_key)
+    .filter((template) => readBuildKey(keyDeps, template, build) === job.image?.build_key)
     .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))[0];
 }
 

@@ -11,7 +11,6 @@ import {
   toGuestSpec,
   toVariantRequest,
   withoutFields,
-  packUdpPorts,
 } from "../../../domain/index.ts";
 import { FROM_STEPS } from "../artifacts/publish-file.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
@@ -104,7 +103,7 @@ export async function addVariantSource(
     return {
       ...job,
       operation: "BUILD",
-      build: packUdpPorts(await checkSteps(deps, template, job, access)),
+      build: await checkSteps(deps, template, job, access),
     };
   }
   const { own } = await readBoth(

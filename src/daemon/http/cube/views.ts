@@ -5,7 +5,7 @@ import {
   type ReplicaStatus,
   type Services,
   type TemplateInfo,
-  toLegacyStatus,
+  toReadiness,
 } from "../../../domain/index.ts";
 import type { RouteDeps } from "../kit/ports.ts";
 
@@ -15,7 +15,7 @@ const replicaView = (templateId: string, instanceType: string) => (replica: Repl
   node_ip: replica.node_ip,
   instance_type: replica.instance_type ?? instanceType,
   spec: replica.spec ?? "",
-  status: toLegacyStatus(replica.status),
+  status: toReadiness(replica.status),
   phase: replica.phase,
   artifact_id: replica.artifact_id ?? "",
   last_job_id: replica.last_job_id ?? "",

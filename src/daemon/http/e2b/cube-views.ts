@@ -6,7 +6,7 @@ import {
   type SnapshotInfo,
   type TemplateCompatMatrix,
   type TemplateInfo,
-  toLegacyStatus,
+  toReadiness,
 } from "../../../domain/index.ts";
 import { matrixPages, wholeList } from "../kit/whole-list.ts";
 
@@ -41,7 +41,7 @@ export const cubeTemplate = (template: TemplateInfo) => ({
 export function cubeDetail(services: Services, template: TemplateInfo) {
   const view = {
     ...cubeTemplate(template),
-    replicas: template.replicas.map((one) => ({ ...one, status: toLegacyStatus(one.status) })),
+    replicas: template.replicas.map((one) => ({ ...one, status: toReadiness(one.status) })),
   };
   let request: SandboxRequest;
   try {

@@ -26,7 +26,7 @@ export const frozenSchema = z.looseObject({
   files: z.array(z.looseObject({ name: shortTextSchema, artifact_id: shortTextSchema })),
   /**
    * The files of a snapshot that travels as layers, from the content stores of its nodes. `files`
-   * then names an artifact that does not exist, as in the records of 0.3.0.
+   * then names an artifact that does not exist, so that no node finds the snapshot among artifacts.
    */
   layers: z.array(transferFileSchema).optional(),
 });

@@ -1,6 +1,6 @@
 /**
  * Refuses new HTTP rules that would not do what they appear to say. Stored rules are not checked,
- * because earlier releases accepted more. Each problem continues a sentence that begins with the rule.
+ * so that a stricter check stops no sandbox. Each problem continues a sentence that begins with the rule.
  */
 import { AppError, type FieldProblem } from "../../base/errors.ts";
 import { nearest } from "../../base/nearest.ts";

@@ -46,5 +46,5 @@ export function concernsHost({ scheme, host }: HttpRule, secretHost: string): bo
   );
 }
 
-/** 0.3.0 knows `*` only at the end of a path. */
+/** Reports whether the path has a `*` before its end. */
 export const hasInnerWildcard = ({ path = "" }: HttpRule): boolean => /\*./.test(path);

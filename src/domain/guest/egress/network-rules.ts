@@ -58,7 +58,7 @@ export function networkProblems(
   );
 }
 
-/** Invalid rules, which earlier releases accepted, are left out. */
+/** Only new requests are validated, so stored rules may be invalid. Those are left out. */
 function toEffectiveRules(config: NetworkConfig): GuestNetwork {
   const isNetwork = (rule: string) => parseNetwork(rule) !== undefined;
   const trimmed = (rules: readonly string[] = []) => rules.map((rule) => rule.trim());
@@ -119,8 +119,7 @@ export function toSingleRuleSet({ inherited = [], project, ...own }: GuestNetwor
 }
 
 /**
- * Explains which of a guest's rules are not applied on this node; blank if all are. Earlier
- * releases stored invalid rules.
+ * Explains which of a guest's rules are not applied on this node; blank if all are.
  */
 export function networkWarning(
   config: NetworkConfig | undefined,

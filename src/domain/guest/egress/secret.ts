@@ -92,14 +92,7 @@ export const secretUsersSchema = z.object({
 });
 export type SecretUsers = z.infer<typeof secretUsersSchema>;
 
-export const secretRecordSchema = secretSchema
-  .omit({ rules: true })
-  .extend({
-    encrypted: encryptedSchema,
-    /** Present with rules, and then has the true version: see control/secrets/secret-record.ts. */
-    restricted: z.object({ rules, version }).optional(),
-  })
-  .loose();
+export const secretRecordSchema = secretSchema.extend({ encrypted: encryptedSchema }).loose();
 export type SecretRecord = z.infer<typeof secretRecordSchema>;
 
 export const authorityRecordSchema = z.looseObject({

@@ -149,12 +149,9 @@ describe("options of a copy", () => {
   const build = (more: object) =>
     buildTemplateSchema.parse({ stages: [{ image: "a", steps: [{ ...step, ...more }] }] });
 
-  test("times are read from the steps, and from where 0.2.0 has stored them", () => {
+  test("times are stored with their steps", () => {
     const wanted = build({ times: hash });
-    const earlier = { ...build({}), image_digests: { "times of step 0/0": hash } };
-    for (const stored of [storedBuild(wanted), earlier]) {
-      expect(parseStoredBuild({ build: stored })?.stages).toEqual(wanted.stages);
-    }
+    expect(parseStoredBuild({ build: storedBuild(wanted) })?.stages).toEqual(wanted.stages);
   });
 
   test("invalid ones are named", () => {

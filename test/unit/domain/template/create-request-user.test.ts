@@ -2,10 +2,10 @@ import { describe, expect, test } from "vitest";
 import {
   generateCreateRequest,
   toGuestSpec,
-  isLegacyRequest,
   withEnvironment,
   type CreateRequestInput,
 } from "../../../../src/domain/index.ts";
+import { keepEarlyCommand } from "../../../../src/migrations/records/early-commands.ts";
 
 const input: CreateRequestInput = {
   templateId: "tpl-1",
@@ -39,15 +39,16 @@ describe("the command of a template", () => {
     expect(toGuest({ request })).toMatchObject({ command: ["sh"], args: [], user: "app" });
   });
 
-  test("keeps user and arguments of a legacy release when it is made again", () => {
+  test("keeps the user and the arguments of the first releases in every redo", () => {
     const request = { ...input.request, container_overrides: { command: ["sh"] } };
-    const made = generateCreateRequest({ ...input, request, isLegacy: true });
+    const generated = generateCreateRequest({ ...input, request });
+    const redo = (before?: typeof generated) =>
+      keepEarlyCommand(generated, { ...input, request }, before);
+    const made = redo({ containers: [{ security_context: { privileged: true } }] });
     expect(toGuestSpec(made)).toMatchObject({ command: ["sh"], args: ["--all"] });
     expect(toGuestSpec(made)).not.toHaveProperty("user");
-    expect([isLegacyRequest(made), isLegacyRequest(generateCreateRequest(input))]).toEqual([
-      ...[true, false],
-    ]);
-    expect(isLegacyRequest(undefined)).toBe(false);
+    expect(redo(made)).toEqual(made);
+    expect([redo(generated), redo()]).toEqual([generated, generated]);
   });
 
   test("gets a sandbox's own environment after the template's", () => {

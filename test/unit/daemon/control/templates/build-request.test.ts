@@ -10,7 +10,6 @@ import {
   buildTemplateSchema,
   parseStoredBuild,
   storageOptions,
-  unpackRestrictions,
   type CallContext,
 } from "../../../../../src/domain/index.ts";
 import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
@@ -66,7 +65,6 @@ test.each([
   const id = await submitBuild(createDeps(records, isDefault), { ...request, ...options }, context);
   const { request: image = {}, build } = records.get("job", id) ?? {};
   expect(storageOptions(image)).toEqual(stored);
-  // 0.3.0 refuses other fields here.
   expect(Object.keys(build ?? {})).toEqual(["stages"]);
 });
 
@@ -114,36 +112,17 @@ test.each([
   expect(records.get("job", id)?.request?.registry_username).toBe(isKept ? "me" : undefined);
 });
 
-test("restricted steps are stored in the form that 0.4.0 reads", async () => {
-  const records = memoryRecords(await openMemoryCatalog());
-  const stages = [{ image: "example.com/a:1", steps: [{ type: "run" as const, words: ["true"] }] }];
-  const restricted = { stages, step_network: { allow_internet_access: false } };
-  const deps = createDeps(records);
-  const job = records.get("job", await submitBuild(deps, restricted, context));
-  expect(Object.keys(job?.build ?? {})).toEqual(["stages", "image_digests"]);
-  const stored = parseStoredBuild(job ?? {})!;
-  expect(stored.stages[0]?.steps).toMatchObject([
-    { secrets: [{ name: "restricted-steps-need-0.4.0" }] },
-  ]);
-  expect(unpackRestrictions(stored)).toMatchObject({ network: restricted.step_network });
-  expect(unpackRestrictions(stored).build.stages).toEqual(stages);
-});
-
-test("steps with hosts or limits are stored so that 0.4.0 fails instead of ignoring these", async () => {
+test("the restrictions of the steps are stored in one field, and the steps as they came", async () => {
   const records = memoryRecords(await openMemoryCatalog());
   const step = { type: "run" as const, words: ["true"], secrets: [{ name: "OWN" }] };
   const stages = [{ image: "example.com/a:1", steps: [step] }];
+  const network = { allow_internet_access: false };
   const hosts = [{ name: "a.test", address: "127.0.0.1" }];
   const ulimits = [{ name: "core" as const, soft: 0, hard: 0 }];
-  const request = { stages, step_hosts: hosts, step_ulimits: ulimits };
+  const request = { stages, step_network: network, step_hosts: hosts, step_ulimits: ulimits };
   const job = records.get("job", await submitBuild(createDeps(records), request, context));
-  expect(Object.keys(job?.build ?? {})).toEqual(["stages", "image_digests"]);
-  const stored = parseStoredBuild(job ?? {})!;
-  expect(stored.stages[0]?.steps).toMatchObject([
-    { secrets: [{}, { name: "hosts-and-ulimits-of-steps-need-0.5.0" }, { name: "OWN" }] },
-  ]);
-  expect(unpackRestrictions(stored)).toMatchObject({
-    options: { hosts, ulimits },
-    build: { stages },
+  expect(parseStoredBuild(job ?? {})).toEqual({
+    stages,
+    restrictions: { network, options: { hosts, ulimits } },
   });
 });

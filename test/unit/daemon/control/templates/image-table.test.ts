@@ -1,4 +1,4 @@
-/** The names and digests of images, with records in the forms that 0.4.0 has stored. */
+/** The names and digests of images, also of those without a verified digest or a record of their name. */
 import { beforeEach, expect, it } from "vitest";
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";
 import { writeImageName } from "../../../../../src/daemon/control/templates/image-name-records.ts";
@@ -12,7 +12,6 @@ import {
   type TemplateRecord,
   planRetention,
   toCapabilities,
-  withoutSourceName,
 } from "../../../../../src/domain/index.ts";
 import { openCatalog } from "../../../../../src/storage/index.ts";
 import { memoryRecords } from "../../../../support/records.ts";
@@ -127,7 +126,7 @@ it("a name and its tag of a build agree after a crash between their records", as
   expect([find(NAME), records.get("tag", "app:stable")?.template_id]).toEqual(["tpl-2", "tpl-2"]);
 });
 
-it("follows a member of 0.4.0 that pulls a later version, or removes the name", async () => {
+it("follows a later version without a record of its name, and the removal of the keys", async () => {
   await putVersion(1);
   await pull(1, 2);
   await putVersion(3);
@@ -136,7 +135,7 @@ it("follows a member of 0.4.0 that pulls a later version, or removes the name", 
     await records.update(
       "template",
       id,
-      (stored) => stored && { ...stored, ...withoutSourceName(stored) },
+      (stored) => stored && { ...stored, image: { digest: stored.image?.digest } },
     );
   expect(find(NAME)).toBeUndefined();
 });
@@ -173,7 +172,6 @@ it.each([
   ]);
   expect(templates.get("tpl-1")).toMatchObject({
     image: { digest: digest(2) },
-    labels: { "templatecenter.run.digest": digest(2) },
     image_names: [NAME],
     warning: expect.stringContaining(`recorded as ${digest(1)}`) as string,
   });

@@ -2,10 +2,8 @@
 import { expect, test } from "vitest";
 import {
   fromMainCommand,
-  parseStoredBuild,
   sandboxRequestSchema,
   toMainCommand,
-  type BuildTemplateRequest,
 } from "../../../../../src/domain/index.ts";
 
 /** The longest text that 0.3.0 stores in these fields. */
@@ -26,20 +24,4 @@ test.each([
 test("a main command that is too large for a record is refused", () => {
   const command = Array<string>(16).fill(LONG);
   expect(() => toMainCommand({ command })).toThrow("may have 1048576 bytes");
-});
-
-test("a build with long texts is read as it is stored now, and as 0.3.0 has packed it", () => {
-  const stages = [{ image: "scratch", steps: [] }];
-  const image_digests = { app: `sha256:${"0".repeat(64)}` };
-  const builds: BuildTemplateRequest[] = [
-    { stages: [{ image: "app", steps: [{ type: "run", words: ["sh"], input: LONG }] }] },
-    { stages: [{ image: "app", steps: [{ type: "env", values: [["A", LONG]] }] }] },
-    { stages, start: { command: LONG } },
-  ];
-  for (const build of builds) {
-    expect(parseStoredBuild({ build })).toEqual(build);
-    const packed = { "steps with long texts": JSON.stringify(build) };
-    const stored = { stages, image_digests: { ...image_digests, ...packed } };
-    expect(parseStoredBuild({ build: stored })).toEqual({ ...build, image_digests });
-  }
 });

@@ -7,20 +7,22 @@
  * each node looks for uses when it starts, and may still share what another node has made private.
  */
 import {
+  type Catalog,
+  type Clock,
   type Finding,
+  type Log,
+  type LogicalValues,
   type SandboxService,
   type TemplateRecord,
   type TemplateService,
   eventProject,
   isInService,
-  readPurpose,
   timestampNow,
-} from "../../../domain/index.ts";
-import { NOT_YET, RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
-import { UNCHANGED } from "../records/records.ts";
-import { isUndecided, listRecordedUses } from "../records/template-uses.ts";
-import type { SandboxHistory } from "../webhooks/sandbox-history.ts";
+  withSharing,
+} from "../../domain/index.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../../system/work/work-queue.ts";
+import type { WorkQueues } from "../../system/work/work-queues.ts";
+import { isUndecided, listRecordedUses } from "./template-uses.ts";
 
 /** For this long, `doctor` lists a template that was made private, and a use may still turn up. */
 const REVIEW_MS = 30 * 86_400_000;
@@ -37,12 +39,38 @@ const mayShare = (template: TemplateRecord, nowMs: number): boolean =>
   isUndecided(template) ||
   (isInReview(template, nowMs) && template.made_private?.updated_at === template.updated_at);
 
-interface UpgradeDeps extends NodeDeps<
-  "catalog" | "clock" | "isInTouch" | "isUp" | "log" | "members" | "queues" | "records"
-> {
+interface SharingRecords {
+  get(kind: "template", id: string): TemplateRecord | undefined;
+  list<K extends "template" | "job" | "tag">(kind: K): Iterable<LogicalValues[K]>;
+  /** @param change returns undefined to leave the record as it is */
+  update(
+    kind: "template",
+    id: string,
+    change: (current: TemplateRecord | undefined) => TemplateRecord | undefined,
+  ): Promise<TemplateRecord | undefined>;
+}
+
+interface SandboxEvent {
+  readonly data: Record<string, unknown>;
+}
+
+interface UpgradeDeps {
+  readonly catalog: Pick<Catalog, "subscribe">;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly queues: Pick<WorkQueues, "start">;
+  readonly records: SharingRecords;
+  readonly members: { others(): readonly string[] };
+  readonly isUp: (nodeId: string) => boolean;
+  readonly isInTouch: () => boolean;
   readonly hasProjects: () => boolean;
   readonly sandboxes: Pick<SandboxService, "list">;
-  readonly sandboxHistory: Pick<SandboxHistory, "find">;
+  readonly sandboxHistory: {
+    find(
+      fits: (event: SandboxEvent) => boolean,
+      options: { limit: number; isOldestFirst: boolean },
+    ): Promise<readonly SandboxEvent[]>;
+  };
 }
 
 /** @returns false if a member that is up has not listed its sandboxes */
@@ -65,7 +93,7 @@ async function shareUsed(deps: UpgradeDeps): Promise<boolean> {
     const template_id = records.get("template", usedId)?.variant_of ?? usedId;
     if (!isOpen(records.get("template", template_id))) continue;
     const written = await records.update("template", template_id, (current) =>
-      current && isOpen(current) ? withSharing(current, true) : UNCHANGED,
+      current && isOpen(current) ? withSharing(current, true) : undefined,
     );
     if (written?.shared === true)
       log.info("a template stays shared, because a project has used it", { template_id });
@@ -73,18 +101,12 @@ async function shareUsed(deps: UpgradeDeps): Promise<boolean> {
   return !unanswered.some(({ node_id }) => deps.isUp(node_id));
 }
 
-/** Stores a decision that is final, and so ends the review. */
-export function withSharing(template: TemplateRecord, shared: boolean): TemplateRecord {
-  const { made_private: _review, ...rest } = template;
-  return { ...rest, shared };
-}
-
 async function makePrivate(deps: UpgradeDeps, template_id: string): Promise<void> {
   const at = timestampNow(deps.clock);
   const written = await deps.records.update("template", template_id, (current) =>
     current && isUndecided(current)
       ? { ...current, shared: false, made_private: { at, updated_at: current.updated_at } }
-      : UNCHANGED,
+      : undefined,
   );
   if (written?.made_private === undefined) return;
   const { display_name: name, image_info: image } = written;
@@ -125,12 +147,12 @@ export async function startSharingUpgrade(deps: UpgradeDeps): Promise<WorkQueue>
 
 /** Reports the templates that were made private, until the operator has decided about each. */
 export function sharingFindings(
-  { records, clock }: NodeDeps<"records" | "clock">,
+  { records, clock }: Pick<UpgradeDeps, "records" | "clock">,
   templates: Pick<TemplateService, "get">,
 ): Finding[] {
   const listed = [...records.list("template")]
     .filter((template) => isUndecided(template) || isInReview(template, clock.now()))
-    .filter((template) => isInService(template) && readPurpose(template).purpose !== "empty");
+    .filter((template) => isInService(template) && template.purpose !== "empty");
   if (listed.length === 0) return [];
   const names = listed.slice(0, MAX_LISTED).map(({ template_id }) => {
     const { display_name, image_names = [] } = templates.get(template_id);

@@ -1,4 +1,4 @@
-/** What the records say about projects' use of the templates that earlier releases shared by default. */
+/** What the records say about projects' use of the templates that 0.5.0 shares by default. */
 import {
   type JobRecord,
   type TagRecord,
@@ -6,7 +6,7 @@ import {
   listAllStages,
   parseStoredBuild,
   splitName,
-} from "../../../domain/index.ts";
+} from "../../domain/index.ts";
 
 /** Reports whether the template is the operator's, and nobody has shared or unshared it. */
 export const isUndecided = (template: TemplateRecord | undefined): boolean =>
