@@ -199,7 +199,8 @@ export default {
       name: "across-folders-through-index",
       severity: "error",
       from: { path: "^src/", pathNot: "^src/domain/" },
-      to: { path: "^src/domain/", pathNot: "^src/domain/(index|core)\\.ts$" },
+      // In core.ts, the package for CSV would slow the start of every command.
+      to: { path: "^src/domain/", pathNot: "^src/domain/(index|core|access/usage-csv)\\.ts$" },
     },
     {
       name: "siblings-through-index",

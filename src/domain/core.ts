@@ -52,7 +52,6 @@ export * from "./records/provenance-text.ts";
 export * from "./template/replica.ts";
 export * from "./access/ownership.ts";
 export * from "./access/roles.ts";
-export * from "./access/usage-csv.ts";
 export * from "./sandbox/node-contents-text.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./node/accelerator.ts";

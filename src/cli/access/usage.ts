@@ -1,6 +1,6 @@
 /** `usage`: what projects have consumed. */
 import { Option, type Command } from "commander";
-import { formatBytes, usageCsv } from "../../domain/core.ts";
+import { formatBytes } from "../../domain/core.ts";
 import type { UsageReport } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
@@ -70,8 +70,12 @@ export function registerUsage(program: Command, context: CliContext): void {
         for (const { node_id, reason } of report.unanswered) {
           io.err(`warning: the usage on ${plain(node_id)} may be incomplete: ${plain(reason)}\n`);
         }
-        if (flags.csv === true) io.out(usageCsv(report.items));
-        else io.out(flags.json === true ? json(report) : usageText(report));
+        if (flags.csv === true) {
+          const { usageCsv } = await import("../../domain/access/usage-csv.ts");
+          io.out(usageCsv(report.items));
+        } else {
+          io.out(flags.json === true ? json(report) : usageText(report));
+        }
       }),
     );
 }

@@ -17,7 +17,6 @@ test("the executable starts without schemas, the service and the work of large c
   }
   expect([...packages].sort()).toEqual([
     "commander",
-    "csv-stringify/sync",
     "eventsource-parser",
     "fastest-levenshtein",
     "shlex",
