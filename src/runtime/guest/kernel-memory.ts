@@ -35,5 +35,3 @@ export function assertKernelFits(record: KernelRecord, memoryMib: number): void 
     },
   );
 }
-
-export const getMinMemoryMib = (record: KernelRecord): number => record.min_memory_mib;

@@ -16,7 +16,6 @@ import { volumeDisk } from "../../disk/volume-images.ts";
 import { FILE_TYPE, makeCpio } from "../../guest/cpio.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { LOAD_MODULES, TIMER_CHECK } from "../../guest/guest-init.ts";
-import { getMinMemoryMib } from "../../guest/kernel-memory.ts";
 import type { DiskServer } from "../../nbd/disk-server.ts";
 import type { WorkerCgroups } from "../../vm/cgroups/cgroups.ts";
 import { vmDisk } from "../../vm/folders/vm-folder.ts";
@@ -147,7 +146,7 @@ async function bootAndReplay(
   // If the archives contain a file twice, the later one counts.
   const initrd = Buffer.concat([await readFile(assets.initramfs), makeCpio(added)]);
   await writeFile(join(dir, INITRD), initrd, { mode: 0o600 });
-  const memoryMib = getMinMemoryMib(assets.record);
+  const memoryMib = assets.record.min_memory_mib;
   const machine = { memoryMib, cpus: 1, cpu: "max", volumeDrives: drives.map(() => "") };
   const started = await startMachine(
     program,

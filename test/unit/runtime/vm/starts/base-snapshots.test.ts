@@ -43,7 +43,7 @@ async function withBase() {
       kernel: "/guest/vmlinuz",
       installCommand: "templatecenter guest install --dir /guest",
       versions: { guest_image_version: host.guest, agent_version: host.agent },
-      record: {},
+      record: { min_memory_mib: 128 },
     }),
   } as unknown as Hypervisor;
   const clock = { ...manualClock(realClock.now()), sleep: () => Promise.resolve() };
