@@ -48,7 +48,7 @@ export function findMachineNeed(
       return `physical addresses of ${was} bits instead of ${offered}`;
     }
     case "cpu_identity":
-      // Nodes of 0.3.0 demand the digest. For their guests, KVM checks the rest at the load.
+      // `arm_features` is compared instead of the digest, and KVM checks the rest at the load.
       if (support.arm_features !== undefined && toArmPart(was) === toArmPart(is)) return undefined;
       // Under emulation the vendor is that of the guest's own model, on every host.
       if (saved["accelerator"] === "tcg" || toVendor(was) === toVendor(is)) return undefined;
