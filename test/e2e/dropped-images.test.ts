@@ -105,24 +105,24 @@ it("drops the least recently used image that it can get back, also after a resta
   expect(metrics).toMatch(/image_packs_dropped_images.* 1$/m);
 });
 
-it("pulls a dropped image into less room than its first pull has reserved", async () => {
+it("drops no image from a disk that would still refuse the pull", async () => {
   await disks[0].free();
+  const task = await add("stays", 2);
+  await leaveRoom(disks[0], -75 * MIB);
+  const { stderr } = await a.cli(["pull", pushTask(registry, "refused", MIB).image]);
+  expect(stderr).toMatch(/disk|space/);
+  expect(await readState(a, task.id)).toBeUndefined();
+  await disks[0].free();
+  await cli(a, "tpl delete", task.id);
+});
+
+it("pulls a dropped image into less room than its first pull has reserved", async () => {
   const task = await add("returning", 40);
   expect(await readTemplate(task)).toMatchObject({ expire_after_s: 7 * 86_400 });
   await squeezeOut(task);
   // 110 MiB are free, and a first pull reserves four times the image's size.
   await leaveRoom(disks[0], 25 * MIB);
   await runTask(a, task);
-  await disks[0].free();
-  await cli(a, "tpl delete", task.id);
-});
-
-it("drops no image from a disk that would still refuse the pull", async () => {
-  const task = await add("stays", 2);
-  await leaveRoom(disks[0], -75 * MIB);
-  const { stderr } = await a.cli(["pull", pushTask(registry, "refused", MIB).image]);
-  expect(stderr).toMatch(/disk|space/);
-  expect(await readState(a, task.id)).toBeUndefined();
   await disks[0].free();
   await cli(a, "tpl delete", task.id);
 });
