@@ -25,7 +25,7 @@ describe("paths that lead past the image's root", () => {
   });
 
   it("stop at the root for links with more .. than there are folders", async () => {
-    const lower = tar().symlink("a/up", "../../../../b").symlink("top", "../../daemon");
+    const lower = tar().symlink("a/up", "../../../../b").symlink("top", "../..");
     expect(await tree(lower, tar().file("a/up/x", "1").file("top/y", "2"))).toEqual([
       "a/",
       "a/up -> ../../../../b",
