@@ -15,7 +15,7 @@ import {
 /** What the API promises of `command` in the request of a snapshot. */
 const shortCommandSchema = z.array(z.string().max(65_536)).min(1).max(10_000);
 /** Stands in `command` when `long` has the command. */
-const PLACEHOLDER = ["/the main command is too long for release 0.2.0"];
+const PLACEHOLDER = ["/the main command is in the field long"];
 
 export const graceSchema = z.number().int().min(0).max(3_600);
 

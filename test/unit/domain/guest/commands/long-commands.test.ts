@@ -16,7 +16,9 @@ test.each([
   ["a many-part", Array<string>(10_001).fill("a"), true],
 ])("%s main command is stored and started again", (_kind, command, isReplaced) => {
   const main_command = toMainCommand({ command, user: "me", env: { A: "b" }, main: true });
-  expect(main_command.command).toEqual(isReplaced ? [expect.stringContaining("0.2.0")] : command);
+  expect(main_command.command).toEqual(
+    isReplaced ? [expect.stringContaining("the field long")] : command,
+  );
   const stored = sandboxRequestSchema.parse({ main_command }).main_command!;
   expect(fromMainCommand(stored)).toEqual({ command, user: "me" });
 });
