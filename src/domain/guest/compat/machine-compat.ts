@@ -53,7 +53,7 @@ export function findMachineNeed(
       // Under emulation the vendor is that of the guest's own model, on every host.
       if (saved["accelerator"] === "tcg" || toVendor(was) === toVendor(is)) return undefined;
       return `a processor of ${toVendor(was)} instead of ${toVendor(is)}`;
-    // Earlier releases recorded only these two. Under emulation they end in QEMU's version.
+    // These decide for a guest without a list of features. Under emulation they end in QEMU's version.
     case "cpu_model":
     case "guest_cpu":
       return "cpu_features" in saved || toQemuRelease(was) === toQemuRelease(is)
