@@ -38,7 +38,7 @@ describe("paths that lead past the image's root", () => {
 
   it("are resolved in names of entries and of hard links", async () => {
     const layer = tar()
-      .directory("../")
+      .directory("./../")
       .file("./../guava/x.jar", "1")
       .file("usr/lib/../share/y", "2")
       .hardlink("z", "../../guava/x.jar");
