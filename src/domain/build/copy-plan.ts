@@ -144,26 +144,23 @@ export function planSelections(
   };
 }
 
-/**
- * Plans the copy of the entries that the sources name.
- * @returns a text instead if a source is missing
- */
+/** Plans the copy of the entries that the sources name, unless a source is missing. */
 export function planCopy(
   entries: readonly NamedEntry[],
   sources: readonly string[],
   target: CopyTarget,
-): CopyPlan | string {
+): CopyPlan | { readonly problem: string } {
   const isWhole = sources.every((source) => cleanName(source) === "");
   const known = namesIn(isWhole ? [] : entries);
   const selections: CopySelection[] = [];
   for (const source of sources) {
     const wanted = cleanName(source);
-    if (wanted === undefined) return `${source} leads out of the copied files`;
+    if (wanted === undefined) return { problem: `${source} leads out of the copied files` };
     const pattern = isPattern(wanted) && !known.has(wanted) ? parseCopyPattern(wanted) : undefined;
     const found = pattern
       ? [...known.keys()].filter((name) => name !== "" && pattern.test(name))
       : [wanted].filter((name) => known.has(name));
-    if (found.length === 0) return `there is no ${source} among the copied files`;
+    if (found.length === 0) return { problem: `there is no ${source} among the copied files` };
     for (const from of found) {
       const isFolder = known.get(from) === true;
       selections.push({ from, isFolder, name: isFolder ? "" : baseName(from) });

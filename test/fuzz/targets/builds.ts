@@ -72,7 +72,7 @@ export const patterns: Target = () => ({
     read({ bytes }) {
       const entries = [PATH, PATH.slice(20)].map((name) => ({ name, kind: "file" as const }));
       const plan = planCopy(entries, [bytes.toString("latin1")], { to: "/app", isFolder: true });
-      return typeof plan === "string" ? undefined : plan.targets(PATH);
+      return "problem" in plan ? undefined : plan.targets(PATH);
     },
   },
   mode: {

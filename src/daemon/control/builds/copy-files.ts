@@ -205,7 +205,7 @@ async function readTimes(open: Open, entries: number): Promise<Uint8Array> {
 export async function copyUpload(input: CopyInput, open: Open, openTimes?: Open): Promise<void> {
   const entries = await input.archives.list(await open());
   const plan = planCopy(entries, input.sources.map(toByteString), await findTarget(input));
-  if (typeof plan === "string") throw new AppError("build_step_failed", fromByteString(plan));
+  if ("problem" in plan) throw new AppError("build_step_failed", fromByteString(plan.problem));
   const times = openTimes && (await readTimes(openTimes, entries.length));
   await unpackPlanned(input, { open, entries, plan, times });
 }

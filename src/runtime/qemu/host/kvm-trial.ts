@@ -14,13 +14,17 @@ import { findMachineType } from "../machines/machine-types.ts";
 import { describeEnd, withTrialVm, type TrialDeps } from "./trial-vm.ts";
 
 /** @returns the host's processor if a guest has booted, and otherwise why none has */
-export async function tryKvm(deps: TrialDeps, signal: AbortSignal): Promise<HostCpu | string> {
+export async function tryKvm(
+  deps: TrialDeps,
+  signal: AbortSignal,
+): Promise<{ readonly cpu: HostCpu } | { readonly problem: string }> {
   try {
     const cpu = await checkEnforce(deps, await findHostCpu(deps, "kvm", signal), signal);
-    return (await findBootProblem(deps, toBootCpu(cpu, deps.isNested === true), signal)) ?? cpu;
+    const problem = await findBootProblem(deps, toBootCpu(cpu, deps.isNested === true), signal);
+    return problem === undefined ? { cpu } : { problem };
   } catch (error) {
     signal.throwIfAborted();
-    return `a trial with /dev/kvm has failed: ${errorText(error)}`;
+    return { problem: `a trial with /dev/kvm has failed: ${errorText(error)}` };
   }
 }
 

@@ -125,10 +125,10 @@ export async function chooseAccelerator(deps: ChoiceDeps, signal: AbortSignal): 
   let trialProblem: string | undefined;
   const tryHost = async (): Promise<Outcome> => {
     const found = hasKvm ? await tryKvm(deps, signal) : undefined;
-    if (typeof found === "object")
-      return { accelerator: "kvm", detail: "kvm: a trial guest booted with it", cpu: found };
+    if (found !== undefined && "cpu" in found)
+      return { accelerator: "kvm", detail: "kvm: a trial guest booted with it", cpu: found.cpu };
     const cpu = known?.accelerator === "kvm" ? known.cpu : undefined;
-    trialProblem = found?.slice(0, MAX_PROBLEM_LENGTH);
+    trialProblem = found?.problem.slice(0, MAX_PROBLEM_LENGTH);
     const diagnosis = diagnoseHost(deps, trialProblem);
     if (needsKvm) throw new KvmMissing(diagnosis, { hasKvm, hasWorked, cpu, trialProblem });
     const tsc_khz = findMachineType(architecture).needsTscKhz

@@ -98,7 +98,7 @@ function copied(
   isFolder = to.endsWith("/"),
 ): unknown {
   const plan = planCopy(files, sources, { to: absolutePath("/", to), isFolder });
-  if (typeof plan === "string") return plan;
+  if ("problem" in plan) return plan.problem;
   return Object.fromEntries(
     files.map(({ name }) => [name, plan.targets(name)]).filter(([, found]) => found?.length),
   );
