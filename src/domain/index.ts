@@ -175,6 +175,7 @@ export * from "./node/node-fact.ts";
 export * from "./node/node-labels.ts";
 export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";
+export * from "./node/storage-state.ts";
 export * from "./node/storage-text.ts";
 export * from "./node/storage-status.ts";
 export * from "./records/artifact-schema.ts";

@@ -10,7 +10,7 @@ import type { NodeFact } from "../node/node-fact.ts";
 import type { Attention } from "../records/responses.ts";
 import { describeConsumers, consumersText } from "../node/disk-consumers.ts";
 import { largestObjectsText, largestProjectsText } from "../node/disk-users.ts";
-import { storageState } from "../node/storage-text.ts";
+import { storageState } from "../node/storage-state.ts";
 
 type CompatSummary = TemplateCompatMatrix["summary"];
 const plural = (number: number, one: string): string =>

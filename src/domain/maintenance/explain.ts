@@ -7,7 +7,7 @@ import { type ArtifactSight, type GcStep, keptUntil, remainingHolders } from "./
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
-import { storageState } from "../node/storage-text.ts";
+import { storageState } from "../node/storage-state.ts";
 
 const at = (unixSeconds: number): string => new Date(unixSeconds * 1_000).toISOString();
 const plural = (count: number, word: string): string => `${count} ${word}${count === 1 ? "" : "s"}`;

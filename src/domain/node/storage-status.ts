@@ -4,7 +4,7 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
-import { storageState } from "./storage-text.ts";
+import { storageState } from "./storage-state.ts";
 
 /**
  * `warn` only warns. `reject` refuses snapshots, rollbacks, commits and imports. `delete_only`

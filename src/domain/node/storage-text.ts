@@ -1,19 +1,6 @@
-/** Describes a node's disk, chunk store and packs, for the command line, the page and doctor. */
+/** Describes a node's chunk store and packs, for the command line, the page and doctor. */
 import { formatBytes } from "../base/bytes.ts";
 import type { ChunkStoreStatus, ImagePacks } from "./storage-status.ts";
-
-/** Describes a node's disk in a few words: its problem, or else how full it is. */
-export function storageState(storage: {
-  readonly usage_pct: number;
-  readonly inode_usage_pct?: number | undefined;
-  readonly last_error: string;
-}): string {
-  const { usage_pct, inode_usage_pct = 0, last_error } = storage;
-  if (last_error !== "") return last_error;
-  return inode_usage_pct > usage_pct
-    ? `${inode_usage_pct} % of its inodes in use`
-    : `${usage_pct} % full`;
-}
 
 export function chunkStoreText(status: ChunkStoreStatus): string {
   const { bytes, limit_bytes, images, waiting_guests: waiting, problem } = status;

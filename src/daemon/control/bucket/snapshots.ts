@@ -13,7 +13,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listReplicas, type Records } from "../records/records.ts";
-import { describeFrozen } from "../replicas/frozen-replicas.ts";
+import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import { SnapshotLayers } from "../replicas/snapshot-layers.ts";
 import { Offer } from "../transfer/offer.ts";

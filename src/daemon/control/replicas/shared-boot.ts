@@ -35,7 +35,8 @@ import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
-import { describeFrozen, isPublished } from "./frozen-replicas.ts";
+import { describeFrozen } from "./describe-frozen.ts";
+import { isPublished } from "./frozen-replicas.ts";
 import type { MadeReplica } from "./made-replicas.ts";
 
 export interface SharedBootDeps

@@ -14,7 +14,7 @@ import { listReplicas } from "../records/records.ts";
 import { ContentSources } from "../transfer/content-sources.ts";
 import { Offer } from "../transfer/offer.ts";
 import { Receiver, type ReceivedFile } from "../transfer/receiver.ts";
-import { describeFrozen } from "./frozen-replicas.ts";
+import { describeFrozen } from "./describe-frozen.ts";
 
 export interface SnapshotLayerDeps extends NodeDeps<"catalog" | "records" | "nodes" | "content"> {
   readonly driver: Pick<RuntimeDriver, "layers">;

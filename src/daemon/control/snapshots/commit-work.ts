@@ -49,7 +49,7 @@ import { publishFile, scratchFor } from "../artifacts/publish-file.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstNodes } from "../records/nodes.ts";
-import { describeFrozen } from "../replicas/frozen-replicas.ts";
+import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
 export interface CommitWorkDeps

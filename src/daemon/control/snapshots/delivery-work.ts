@@ -22,7 +22,7 @@ import {
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listReplicas } from "../records/records.ts";
-import { describeFrozen } from "../replicas/frozen-replicas.ts";
+import { describeFrozen } from "../replicas/describe-frozen.ts";
 import { SnapshotLayers } from "../replicas/snapshot-layers.ts";
 import type { CommitSteps } from "./commit-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
