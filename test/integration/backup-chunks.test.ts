@@ -66,15 +66,12 @@ function createExport(files: readonly Buffer[], onRead: (bytes: number) => void 
   return { manifest, contents, body, parts: createLocalParts(contents) };
 }
 
-async function backUp({ hasParts = true } = {}) {
+async function backUp() {
   const sources = [[PARENT], [PARENT, MEMORY], [CHILD]];
   const records = captureRecords({ list: () => [] });
   for (const n of sources.keys()) records.template.set(`tpl-${n}`, templateValue(`tpl-${n}`));
   let readBytes = 0;
-  const open = async () => {
-    const made = createExport(sources.shift()!, (bytes) => (readBytes += bytes));
-    return hasParts ? made : { ...made, parts: undefined };
-  };
+  const open = async () => createExport(sources.shift()!, (bytes) => (readBytes += bytes));
   const bytes = await buffer(writeBackup({ header: HEADER, records, open, isWanted: wantsAll }));
   return { bytes, readBytes };
 }
@@ -126,12 +123,11 @@ async function openNode(form: string) {
   return { store, files, reserved, read, collect, listScratch };
 }
 
-it("reads and stores each chunk once, and writes the same from the whole bundles of 0.4.0", async () => {
+it("reads and stores each chunk once", async () => {
   const { bytes, readBytes } = await backUp();
   expect(readBytes).toBe(DISTINCT_BYTES);
   expect(bytes.length).toBeLessThan(DISTINCT_BYTES + CHUNK_SIZE_BYTES);
   expect((await readBackup(splitPieces(bytes))).header.version).toBe(3);
-  expect((await backUp({ hasParts: false })).bytes.equals(bytes)).toBe(true);
 });
 
 it.each(["packs", "whole files"])("restores into %s beside the collector", async (form) => {

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { readBackup, readUsage } from "../../src/daemon/control/backups/read.ts";
 import { restoreRecords } from "../../src/daemon/control/backups/restore-records.ts";
 import { captureRecords } from "../../src/daemon/control/backups/write.ts";
+import { createLocalParts } from "../../src/daemon/control/bundles/export-parts.ts";
 import { pendingJob } from "../../src/daemon/control/jobs/job-record.ts";
 import {
   AWAITS_RESTORE,
@@ -118,7 +119,11 @@ it.each([
 it("lists files as missing if a restore would refuse their manifest", async () => {
   const manifest = aManifest(file);
   manifest.artifact.ext4_size_bytes = BUNDLE_FILE_BYTES + 1;
-  const open = async () => ({ manifest, body: splitPieces(Buffer.alloc(0)) });
+  const open = async () => ({
+    manifest,
+    body: splitPieces(Buffer.alloc(0)),
+    parts: createLocalParts([]),
+  });
   const { missing } = (await read(await createBackup(file, { open }))).gaps;
   expect(missing.map(({ template_id }) => template_id)).toEqual(["tpl-1", "tpl-2"]);
   expect(missing[0]?.reason).toContain("artifact.ext4_size_bytes");

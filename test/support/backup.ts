@@ -5,6 +5,7 @@ import {
   captureRecords,
   type BackupContent,
 } from "../../src/daemon/control/backups/write.ts";
+import { createLocalParts } from "../../src/daemon/control/bundles/export-parts.ts";
 import type { BackupHeader } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { aManifest, createBundle, type TestFile } from "./bundle.ts";
@@ -39,6 +40,7 @@ export function createBackup(file: TestFile, over: Partial<BackupContent> = {}):
   const open = async () => ({
     manifest: aManifest(file),
     body: splitPieces(await createBundle(file)),
+    parts: createLocalParts([{ manifest: file.manifest, file: file.handle }]),
   });
   return buffer(writeBackup({ header: HEADER, records, open, isWanted: wantsAll, ...over }));
 }

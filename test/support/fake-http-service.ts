@@ -52,6 +52,7 @@ import { fakeAccessTokens, fakeAudit, fakeProjects, fakeUsage } from "./fake-acc
 import { fakeTags } from "./fake-tags.ts";
 import { fakeNetworks } from "./networks.ts";
 import { fakeSecrets } from "./secrets.ts";
+import { createLocalParts } from "../../src/daemon/control/bundles/export-parts.ts";
 import { basicCapabilities, driverFields } from "./node-capabilities.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
@@ -610,7 +611,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("exportBundle", id, context);
         const { template_id } = services.templates.get(id);
         const manifest = { template: { template_id } } as BundleManifest;
-        return { manifest, body: slice() };
+        return { manifest, body: slice(), parts: createLocalParts([]) };
       },
       async import(source, request, context) {
         const parts: Uint8Array[] = [];

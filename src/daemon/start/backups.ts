@@ -183,6 +183,7 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
     checkpointFiles,
   });
   const openSandbox = createSandboxExports({
+    nodes,
     imageSupply,
     clock,
     random,

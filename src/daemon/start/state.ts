@@ -504,7 +504,6 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     clock,
     catalog,
     records,
-    members,
     nodes,
     withName,
   });

@@ -2,6 +2,7 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from "vitest";
 import { createRelay, type RelayDeps } from "../../../src/daemon/control/bundles/relay.ts";
+import { createLocalParts } from "../../../src/daemon/control/bundles/export-parts.ts";
 import type { Export } from "../../../src/daemon/control/bundles/exports.ts";
 import { AppError, isAppError } from "../../../src/domain/index.ts";
 import { aManifest, sparseFile, type TestFile } from "../../support/bundle.ts";
@@ -30,7 +31,11 @@ async function* body(fail?: Error) {
     closed++;
   }
 }
-const exported = (fail?: Error): Export => ({ manifest: aManifest(file), body: body(fail) });
+const exported = (fail?: Error): Export => ({
+  manifest: aManifest(file),
+  body: body(fail),
+  parts: createLocalParts([]),
+});
 
 beforeAll(async () => void (file = await sparseFile()));
 afterAll(() => file.close());

@@ -31,9 +31,7 @@ export interface Projects extends Pick<ProjectService, "list" | "get" | "create"
   onChange(listener: (name: string) => void): () => void;
 }
 
-export interface ProjectDeps extends NodeDeps<
-  "clock" | "catalog" | "records" | "members" | "nodes"
-> {
+export interface ProjectDeps extends NodeDeps<"clock" | "catalog" | "records" | "nodes"> {
   readonly withName: WithName;
 }
 

@@ -5,6 +5,7 @@
 import { z } from "zod";
 import {
   AppError,
+  assertUpgraded,
   MAX_SANDBOX_VOLUMES,
   hasProcess,
   isAppError,
@@ -18,8 +19,10 @@ import {
   type SandboxExport,
   type SandboxFile,
   type SandboxInfo,
+  type ExportParts,
 } from "../../../domain/index.ts";
-import { createLocalParts, type ExportParts } from "../bundles/export-parts.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { createLocalParts } from "../bundles/export-parts.ts";
 import {
   closing,
   openContent,
@@ -84,7 +87,10 @@ export interface SandboxBackup {
 }
 
 export interface SandboxExportDeps
-  extends VolumeExportDeps, Pick<ExportDeps, "records" | "store" | "imageSupply"> {
+  extends
+    VolumeExportDeps,
+    NodeDeps<"nodes">,
+    Pick<ExportDeps, "records" | "store" | "imageSupply"> {
   readonly sandboxes: Pick<Sandboxes, "handOver" | "listByVolume" | "findProject">;
   readonly driver: RuntimeDriver;
 }
@@ -221,15 +227,9 @@ export function createSandboxExports(deps: SandboxExportDeps): OpenSandbox {
   const client = createRpcClient(deps, sandboxExportProtocol);
   return async (nodeId, request, signal) => {
     if (nodeId === deps.nodeId) return exportOwn(request, signal);
-    const { export_id, manifest } = await client
-      .call(nodeId, "open", request, { signal })
-      .catch((error: unknown) => {
-        if (!isAppError(error, "peer_unreachable")) throw error;
-        throw new AppError(
-          error.code,
-          `${error.message}, or is not upgraded yet, and so exports no sandboxes`,
-        );
-      });
+    const fact = deps.nodes.get(nodeId);
+    if (fact !== undefined) assertUpgraded([fact], "the backup of a sandbox");
+    const { export_id, manifest } = await client.call(nodeId, "open", request, { signal });
     const from = { client, nodeId, export_id, signal };
     return {
       manifest,

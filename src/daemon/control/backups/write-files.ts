@@ -1,6 +1,5 @@
 /** Writes the files of a backup's templates and snapshots, and those that its sandboxes share. */
-import { viewEncodedManifest, type BundleFile } from "../../../domain/index.ts";
-import { createStreamedParts, type ExportParts } from "../bundles/export-parts.ts";
+import { viewEncodedManifest, type BundleFile, type ExportParts } from "../../../domain/index.ts";
 import type { Export } from "../bundles/exports.ts";
 import { MANIFEST, chunksName, splitSegments } from "../bundles/format.ts";
 import { deflateChunkManifest, member, segmentMember } from "../bundles/write.ts";
@@ -21,7 +20,7 @@ export class FileWriter {
 
   /** Closes the export. */
   async *write(bundle: Export): AsyncGenerator<Uint8Array> {
-    const { manifest, body, parts = createStreamedParts(manifest, body) } = bundle;
+    const { manifest, body, parts } = bundle;
     try {
       yield* member(MANIFEST, toJson(manifest));
       for (const [index, file] of manifest.files.entries()) {

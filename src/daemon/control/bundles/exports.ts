@@ -16,12 +16,13 @@ import {
   type DriverSnapshot,
   type RuntimeDriver,
   type TemplateRecord,
+  type ExportParts,
 } from "../../../domain/index.ts";
 import { withTemplateLabels } from "../../../migrations/records/purposes.ts";
 import type { Signer } from "../../../gossip/index.ts";
 import type { ImageSupply } from "../artifacts/image-supply.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { createLocalParts, type ExportParts } from "./export-parts.ts";
+import { createLocalParts } from "./export-parts.ts";
 import { storedBytes } from "./format.ts";
 import { writeBundle, type BundleContent } from "./write.ts";
 
@@ -46,8 +47,8 @@ export interface Export {
   readonly manifest: BundleManifest;
   /** Read it to the end or return it, because it keeps files open. */
   readonly body: AsyncIterableIterator<Uint8Array>;
-  /** An alternative to reading the body, until that is returned. A node of 0.4.0 offers none. */
-  readonly parts?: ExportParts | undefined;
+  /** An alternative to reading the body, until that is returned. */
+  readonly parts: ExportParts;
 }
 
 export const signedBytes = (manifest: Uint8Array): Uint8Array =>

@@ -6,11 +6,12 @@ import {
   errorText,
   isAppError,
   type BundleFile,
+  type ExportParts,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
-import { noSuchPart, type ExportParts } from "./export-parts.ts";
+import { noSuchPart } from "./export-parts.ts";
 import type { Export } from "./exports.ts";
 import { SEGMENT_CHUNKS } from "./format.ts";
 import { inflateChunkManifest } from "./read.ts";
@@ -45,8 +46,6 @@ export const bundleProtocol = defineProtocol({
       response: z.looseObject({
         export_id: exportIdSchema,
         manifest: bundleManifestSchema,
-        /** The node responds to `chunk_manifest` and `segment`, which 0.4.0 lacks. */
-        has_parts: z.boolean().optional(),
       }),
       timeoutMs: PIECE_TIMEOUT_MS,
     },
@@ -143,8 +142,8 @@ async function openRemote(
 ): Promise<Export> {
   const client = createRpcClient(deps, bundleProtocol);
   const opened = await client.call(nodeId, "open", { template_id: templateId }, { signal });
-  const { export_id, manifest, has_parts } = opened;
+  const { export_id, manifest } = opened;
   const parts = readParts({ client, nodeId, export_id, signal }, manifest.files);
   const body = readPieces(client, nodeId, export_id, signal);
-  return { manifest, body, parts: has_parts === true ? parts : undefined };
+  return { manifest, body, parts };
 }

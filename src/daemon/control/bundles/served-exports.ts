@@ -1,9 +1,9 @@
 /** Passes an export to another node piece by piece. That node requests each piece when it needs it. */
 import { z } from "zod";
-import { AppError, hasShareLeft } from "../../../domain/index.ts";
+import { AppError, hasShareLeft, type ExportParts } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { RpcClient } from "../rpc/rpc.ts";
-import { noSuchPart, type ExportParts } from "./export-parts.ts";
+import { noSuchPart } from "./export-parts.ts";
 
 /** Size of a piece: well below the transport's frame limit, and enough to use the link fully. */
 export const PIECE_BYTES = 1024 * 1024;
@@ -71,7 +71,7 @@ export function createServedExports({ clock, random }: NodeDeps<"clock" | "rando
     const { manifest, body, parts } = await open();
     const export_id = random.uuid();
     served.set(export_id, { peer, project, body, parts, idle: giveUpLater(export_id) });
-    return { export_id, manifest, ...(parts && { has_parts: true }) };
+    return { export_id, manifest };
   }
 
   /** An error or an empty response ends the export. */
