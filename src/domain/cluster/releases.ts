@@ -32,7 +32,7 @@ export const JOIN_TOKEN_FEATURES = { compares: true } as const;
 export const REQUIRED_PROTOCOL = "project-suspension";
 
 /** The parts of a node's fact, or of its request to join, that show its release. */
-export interface Release {
+interface Release {
   readonly record_level?: number | undefined;
   readonly features?: readonly string[] | undefined;
 }

@@ -24,7 +24,7 @@ const hour = z
   .string()
   .regex(/^\d{4}-/)
   .refine((text) => !Number.isNaN(Date.parse(text)) && hourStart(Date.parse(text)) === text);
-/** A later release may append counters. */
+/** Further counters at the end are ignored, so that the list can grow. */
 const counters = z.array(z.number().nonnegative()).min(USAGE_COUNTERS.length);
 const lineSchema = z.object({ usage: z.array(z.tuple([hour, keyPart, keyPart, counters])) });
 

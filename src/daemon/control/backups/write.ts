@@ -182,7 +182,7 @@ async function* writeTemplates(
   files: FileWriter,
   missing: BackupTrouble[],
 ): AsyncGenerator<Uint8Array> {
-  // A sandbox's disk needs exactly these bytes, which a later release may convert differently.
+  // A sandbox's disk needs exactly these bytes, which another conversion may not reproduce.
   const origins = new Set(sandboxes?.items.map(originSnapshotId));
   for (const template of templates) {
     const { template_id, kind } = template;
