@@ -2,6 +2,7 @@
  * Releases up to 0.3.0 keep the purpose of a template in its labels. 0.4.0 and 0.5.0 write both the
  * labels and the fields. A bundle has only the labels, whichever release has made it.
  */
+import { isDeepStrictEqual } from "node:util";
 import {
   type JobRecord,
   type TemplatePurpose,
@@ -42,12 +43,17 @@ function addPurposeLabels(labels: Labels | undefined, { purpose, image }: Templa
   return all;
 }
 
+/** The labels stay, because the template was listed with them. Nothing else reads them. */
 export function upgradeTemplatePurpose(template: TemplateRecord): TemplateRecord {
   const { labels, purpose, origin_sandbox_id = "" } = template;
   if (labels?.[DIGEST_LABEL] === undefined) return template;
   // A commit may have inherited the labels, and is no image.
   if (purpose === undefined && origin_sandbox_id !== "") return template;
-  return { ...template, ...readPurpose(template, labels), labels: withoutPurposeLabels(labels) };
+  const madeFor = readPurpose(template, labels);
+  const hasLostName = madeFor.image !== undefined && madeFor.image.key === undefined;
+  const kept = hasLostName ? withoutFields(labels, KEY_LABEL) : labels;
+  const present = { ...template, ...madeFor, labels: kept };
+  return isDeepStrictEqual(present, template) ? template : present;
 }
 
 export function upgradeJobPurpose(job: JobRecord): JobRecord {

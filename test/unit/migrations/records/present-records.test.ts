@@ -62,5 +62,8 @@ test("a template with the labels of a bundle is stored with fields", async () =>
   areAllUpgraded = true;
   await records.update("template", "a", () => imageOf030);
   const template = stored.get(CLUSTER, "template", "a")?.value;
-  expect([template?.purpose, template?.labels]).toEqual(["image", {}]);
+  expect([template?.purpose, template?.image?.key]).toEqual([
+    "image",
+    imageOf030.labels?.["templatecenter.run"],
+  ]);
 });

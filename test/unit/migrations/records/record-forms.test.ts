@@ -27,7 +27,6 @@ test.each([
   ["an image of 0.3.0", "template", imageOf030],
   ["a pull of 0.3.0", "job", pullOf030],
   ["a secret of 0.4.0", "secret", secretOf040],
-  ["an image of 0.5.0", "template", imageOf050],
   ["a pull of 0.5.0", "job", pullOf050],
   ["a restricted build of 0.5.0", "job", buildOf050],
 ] as const)("%s is converted once, and returns to the form of 0.5.0", (_what, kind, stored) => {
@@ -44,10 +43,10 @@ test.each([
 describe("the purpose of a template", () => {
   const withLabels = (labels: Record<string, string>) => ({ ...imageOf030, labels });
 
-  test("moves from the labels of 0.3.0 to fields, in the template and in its job", () => {
+  test("follows from the labels of 0.3.0, with which the template is still listed", () => {
     const image = { key: imageOf030.labels?.[KEY], digest: imageOf030.labels?.[DIGEST] };
     const template = upgradeRecord("template", imageOf030);
-    expect([template.purpose, template.image, template.labels]).toEqual(["image", image, {}]);
+    expect(template).toEqual({ ...imageOf030, purpose: "image", image });
     const job = upgradeRecord("job", pullOf030);
     expect([job.purpose, job.image]).toEqual(["image", image]);
     expect(job.request).not.toHaveProperty("labels");
@@ -59,13 +58,20 @@ describe("the purpose of a template", () => {
   ])("with the labels %j is %j, beside the user's labels", (labels, fields) => {
     const stored = withLabels({ ...labels, team: "a" });
     const present = upgradeRecord("template", stored);
-    expect(present).toEqual({ ...imageOf030, ...fields, labels: { team: "a" } });
+    expect(present).toEqual({ ...stored, ...fields });
     expect(toPreviousRecord("template", present).labels).toEqual(stored.labels);
   });
 
   test("does not pass to a commit that has inherited the labels", () => {
     const commit = { ...imageOf030, origin_sandbox_id: "sb-1" };
     expect(upgradeRecord("template", commit)).toBe(commit);
+  });
+
+  test("needs no conversion in an image of 0.5.0, whose label goes with its key", () => {
+    expect(upgradeRecord("template", imageOf050)).toBe(imageOf050);
+    const { digest = "" } = imageOf050.image ?? {};
+    const unnamed = upgradeRecord("template", { ...imageOf050, image: { digest } });
+    expect(unnamed.labels).toEqual({ [DIGEST]: digest });
   });
 
   test("stays when a user has removed all labels", () => {
