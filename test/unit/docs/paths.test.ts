@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { root, withoutCode } from "./pages.ts";
 
-const BASES = [root, join(root, "src/daemon")];
+const BASES = [root, join(root, "src"), join(root, "src/daemon")];
 
 /** A path has a slash. A route begins with a slash or a method, and so does not match. */
 const readPaths = (page: string) =>
