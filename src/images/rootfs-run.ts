@@ -116,7 +116,7 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
     hooks.signal?.throwIfAborted();
     const { entries, bytes } = overlay.counts;
     const layerBytes = states?.layerBytes ?? [];
-    const otherBytes = layerBytes.reduce((rest, one) => rest - one, bytes);
+    const otherBytes = layerBytes.reduce((rest, bytes) => rest - bytes, bytes);
     const ownBytes = otherBytes + (inject.envd?.length ?? 0) + made.entries * INODE_BYTES;
     return {
       ...made,

@@ -106,7 +106,7 @@ export class ThreadBuild {
     const { request, signal } = this.#input;
     const bytes = request.layers
       .slice(this.#nextLayer)
-      .reduce((sum, one) => sum + one.sizeBytes, 0);
+      .reduce((sum, layer) => sum + layer.sizeBytes, 0);
     let result: RunResult | undefined;
     try {
       const building = new Promise<RunResult>((resolve, reject) => {

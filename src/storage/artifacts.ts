@@ -92,7 +92,7 @@ export async function openArtifactStore(
   };
   await prepareFolders(folders);
   const found = await readInventory(folders, await readdir(folders.bytes), options.log);
-  const held = new Map(found.map((one) => [one.hex, one]));
+  const held = new Map(found.map((file) => [file.hex, file]));
   const partials = new Partials(join(options.dir, "partial"), options);
   await partials.prepare();
   const store = new FileArtifactStore(folders, held, partials, options);
@@ -184,8 +184,8 @@ class FileArtifactStore implements ArtifactStore {
     }
     await this.#withLock(async () => {
       const still = unknown.filter((name) => !isKnown(name));
-      for (const one of await readInventory(this.#folders, still, this.#log)) {
-        this.#held.set(one.hex, one);
+      for (const file of await readInventory(this.#folders, still, this.#log)) {
+        this.#held.set(file.hex, file);
       }
       await this.settleNames();
     });

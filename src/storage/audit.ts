@@ -244,7 +244,7 @@ async function verifyRows(
   table: LocalTable,
   noted: readonly Pick<AuditHead, "sequence" | "hash">[],
 ): Promise<AuditVerdict> {
-  const heads = new Map(noted.map((one) => [one.sequence, one.hash]));
+  const heads = new Map(noted.map((head) => [head.sequence, head.hash]));
   const trims: Trimmed[] = [];
   let unchained = 0;
   let first: AuditRow | undefined;

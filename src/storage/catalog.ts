@@ -311,7 +311,8 @@ class LevelCatalog implements OpenedCatalog {
     const operations = [...changed.values()].flatMap((held) =>
       changeOperations(held, this.#held.get(held.entry)?.sequence),
     );
-    for (const operation of group.flatMap((one) => one.operations)) operations.push(operation);
+    for (const operation of group.flatMap((submission) => submission.operations))
+      operations.push(operation);
     const purged: EntryAddress[] = [];
     for (const address of group.flatMap((submission) => submission.purged ?? [])) {
       const held = changed.get(entryKey(address)) ?? this.#held.get(address);
@@ -410,9 +411,9 @@ class LevelCatalog implements OpenedCatalog {
   }
 
   /** Lists the entries of `one` that supersede the other's. Nothing is written meanwhile. */
-  async #newerIn(one: HeldEntries, other: HeldEntries): Promise<Entry[]> {
+  async #newerIn(entries: HeldEntries, other: HeldEntries): Promise<Entry[]> {
     const found: Entry[] = [];
-    for await (const some of slicesInTurns(this.#options.clock, one.all(), COMPARED_PER_TURN)) {
+    for await (const some of slicesInTurns(this.#options.clock, entries.all(), COMPARED_PER_TURN)) {
       for (const { entry } of some)
         if (supersedes(entry, other.get(entry)?.entry)) found.push(entry);
     }

@@ -119,7 +119,7 @@ export class FileContentStore implements ContentStore {
     const chunkBytes = size === CHUNK_SIZE_BYTES ? undefined : size;
     // Another digest over the same chunks is that of damage, to which no repair may lead.
     const known = this.#inodes.get(toInode(await lstat(source))) ?? [];
-    if (known.some((one) => one.chunkBytes === chunkBytes)) return;
+    if (known.some((entry) => entry.chunkBytes === chunkBytes)) return;
     const name = digestToHex(digest) + (chunkBytes === undefined ? "" : `.${chunkBytes}`);
     // Sandboxes link the files of these folders, so all are on one file system.
     const place = relative(this.#dataDir, source).replace(
@@ -173,7 +173,7 @@ export class FileContentStore implements ContentStore {
     if (entry === undefined) return;
     await rm(entry.path, { force: true, recursive: true });
     this.#entries.delete(digest);
-    const others = this.#inodes.get(entry.inode)?.filter((one) => one !== entry) ?? [];
+    const others = this.#inodes.get(entry.inode)?.filter((other) => other !== entry) ?? [];
     if (others.length > 0) this.#inodes.set(entry.inode, others);
     else this.#inodes.delete(entry.inode);
     this.#report(this.#describeInode(entry.inode));

@@ -100,9 +100,9 @@ export async function loadCatalog(
   const restored = quarantine.restorable(held);
   repairs.push(...restored.operations);
   for (const entry of restored.entries) {
-    const one = { entry, sequence: ++sequence };
-    repairs.push(...changeOperations(one, held.get(entry)?.sequence));
-    held.set(one);
+    const numbered = { entry, sequence: ++sequence };
+    repairs.push(...changeOperations(numbered, held.get(entry)?.sequence));
+    held.set(numbered);
   }
   const ceiling = nextCeiling(sequence);
   await database.batch([...repairs, ...ceilingOperations(ceiling)], { sync: true });

@@ -49,7 +49,7 @@ function alternateFamilies(addresses: readonly string[]): string[] {
   const isFirstFamily = (address: string) => address.includes(":") === unique[0]?.includes(":");
   const others = unique.filter((address) => !isFirstFamily(address));
   return [
-    ...unique.filter(isFirstFamily).flatMap((one) => [one, ...others.splice(0, 1)]),
+    ...unique.filter(isFirstFamily).flatMap((address) => [address, ...others.splice(0, 1)]),
     ...others,
   ];
 }

@@ -174,8 +174,8 @@ export const MUTANTS = [
   {
     name: "a tombstone is kept for no time",
     file: "src/gossip/sync/purge.ts",
-    find: "this.#ages.getMs(toHeader(one)) >= ageMs",
-    replace: "this.#ages.getMs(toHeader(one)) >= 0",
+    find: "this.#ages.getMs(toHeader(entry)) >= ageMs",
+    replace: "this.#ages.getMs(toHeader(entry)) >= 0",
     scenario: "purge",
     seeds: 100,
   },

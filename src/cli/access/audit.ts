@@ -137,14 +137,14 @@ export function registerAudit(program: Command, context: CliContext): void {
 }
 
 function reportText({ nodes, unanswered }: AuditReport): string {
-  const rows = nodes.map((one) => [
-    one.node_id,
-    one.intact ? "INTACT" : "BROKEN",
-    one.intact
-      ? formatValue(one.rows)
-      : `row ${formatValue(one.sequence)}: ${formatValue(one.reason)}`,
-    formatValue(one.unchained),
-    formatValue(one.witnessed),
+  const rows = nodes.map((node) => [
+    node.node_id,
+    node.intact ? "INTACT" : "BROKEN",
+    node.intact
+      ? formatValue(node.rows)
+      : `row ${formatValue(node.sequence)}: ${formatValue(node.reason)}`,
+    formatValue(node.unchained),
+    formatValue(node.witnessed),
   ]);
   const silent = unanswered.map(({ node_id, reason }) => [node_id, "UNKNOWN", reason, "", ""]);
   return table(["NODE", "TRAIL", "ROWS", "UNCHAINED", "NOTED_BY_OTHERS"], [...rows, ...silent]);

@@ -67,10 +67,15 @@ export function registerToken(program: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const list = await client.call("GET /v1/tokens");
         if (flags.json === true) return io.out(json(list));
-        const rows = list.items.map((one) => [
-          ...[one.token_id, one.name, one.role, (one.templates ?? []).join(",")],
-          ...[one.state.toUpperCase(), formatExpiry(one), one.last_used_at ?? "", one.created_by],
-          one.project ?? "",
+        const rows = list.items.map((token) => [
+          ...[token.token_id, token.name, token.role, (token.templates ?? []).join(",")],
+          ...[
+            token.state.toUpperCase(),
+            formatExpiry(token),
+            token.last_used_at ?? "",
+            token.created_by,
+          ],
+          token.project ?? "",
         ]);
         const head = ["TOKEN_ID", "NAME", "ROLE", "TEMPLATES", "STATE", "ENDS_AT"];
         io.out(table([...head, "LAST_USED_AT", "CREATED_BY", "PROJECT"], rows));

@@ -51,7 +51,8 @@ export function statusText(view: ClusterView): string {
   for (const report of view.losses ?? []) {
     lines.push("", ...lossLines(report, MAX_LOST_NAMES), `  ${lossAdvice(report)}`);
   }
-  for (const one of view.divergence) lines.push("", ...divergenceLines(one, view.node_id));
+  for (const divergence of view.divergence)
+    lines.push("", ...divergenceLines(divergence, view.node_id));
   return `${lines.join("\n")}\n`;
 }
 
@@ -85,10 +86,10 @@ const memberRow = (member: MemberView): string[] => [
 const memberState = (member: MemberView): string =>
   member.liveness === "alive" && !member.warm ? "WARMING" : member.liveness.toUpperCase();
 
-const divergenceLines = (one: Divergence, self: string): string[] => [
-  `${self} and ${one.node_id} have disagreed since ${one.since} ${differingOn(one)}` +
-    (one.entries.length === 0 ? "" : ":"),
-  ...one.entries.map(
+const divergenceLines = (divergence: Divergence, self: string): string[] => [
+  `${self} and ${divergence.node_id} have disagreed since ${divergence.since} ${differingOn(divergence)}` +
+    (divergence.entries.length === 0 ? "" : ":"),
+  ...divergence.entries.map(
     ({ owner, kind, id, here, there }) =>
       `  ${kind}/${id} of ${owner}: version ${here} here, ${there} there`,
   ),
@@ -97,12 +98,12 @@ const divergenceLines = (one: Divergence, self: string): string[] => [
 export const leadersText = (leaders: ClusterView["leaders"]): string =>
   table(
     ["TEMPLATE_ID", "LEADER", "EPOCH", "SINCE", "STATE"],
-    leaders.map((one) => [
-      one.template_id,
-      one.node_id,
-      String(one.epoch),
-      one.since,
-      one.valid ? "LEADS" : "GONE",
+    leaders.map((leader) => [
+      leader.template_id,
+      leader.node_id,
+      String(leader.epoch),
+      leader.since,
+      leader.valid ? "LEADS" : "GONE",
     ]),
   );
 

@@ -30,13 +30,13 @@ export function registerCluster(program: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const list = await client.call("GET /v1/cluster/refused");
         if (flags.json === true) return io.out(json(list));
-        const rows = list.items.map((one) => [
-          one.at,
-          one.node_id === "" ? one.peer_id : one.node_id,
-          one.channel,
-          String(one.count),
-          String(one.size_bytes),
-          one.reason.replaceAll(/\s+/g, " ").slice(0, 120),
+        const rows = list.items.map((message) => [
+          message.at,
+          message.node_id === "" ? message.peer_id : message.node_id,
+          message.channel,
+          String(message.count),
+          String(message.size_bytes),
+          message.reason.replaceAll(/\s+/g, " ").slice(0, 120),
         ]);
         io.out(table(["AT", "FROM", "CHANNEL", "COUNT", "BYTES", "REASON"], rows));
       }),
@@ -159,11 +159,11 @@ function registerTokens(group: Command, context: CliContext): void {
         const { tokens } = await client.call("GET /v1/cluster");
         if (flags.json === true) return io.out(json({ items: tokens }));
         const now = io.clock.now();
-        const rows = tokens.map((one) => [
-          one.token_id,
-          tokenState(one, now),
-          String(one.uses_left),
-          one.expires_at,
+        const rows = tokens.map((token) => [
+          token.token_id,
+          tokenState(token, now),
+          String(token.uses_left),
+          token.expires_at,
         ]);
         io.out(table(["TOKEN_ID", "STATE", "USES_LEFT", "EXPIRES_AT"], rows));
       }),

@@ -44,7 +44,7 @@ async function showProgress(io: CliIo, client: Client, signal: AbortSignal): Pro
     signal.throwIfAborted();
     const lines = (contents?.leaving?.obstacles ?? []).map((reason) => `waiting: ${reason}`);
     if (contents?.evacuation?.is_active === true) lines.unshift(progressText(contents));
-    for (const line of lines.filter((one) => !told.has(one))) io.err(`${line}\n`);
+    for (const line of lines.filter((line) => !told.has(line))) io.err(`${line}\n`);
     for (const line of lines) told.add(line);
   }
 }

@@ -39,14 +39,14 @@ const labelsText = ({ labels }: NodeFact): string | undefined =>
 const nodeTable = (items: readonly NodeFact[]): string =>
   table(
     ["NODE_ID", "NODE_IP", "STATE", "DRIVER", "STORAGE", "VERSION", "ACCELERATOR"],
-    items.map((one) => [
-      one.node_id,
-      one.node_ip,
-      nodeState(one),
-      one.driver,
-      `${one.storage.mode} ${Math.round(one.storage.usage_pct)}%`,
-      one.version,
-      describeAccelerator(one) ?? "-",
+    items.map((node) => [
+      node.node_id,
+      node.node_ip,
+      nodeState(node),
+      node.driver,
+      `${node.storage.mode} ${Math.round(node.storage.usage_pct)}%`,
+      node.version,
+      describeAccelerator(node) ?? "-",
     ]),
   );
 

@@ -30,16 +30,16 @@ export function registerStorage(program: Command, context: CliContext): void {
 function storageText({ items, error }: StorageList): string {
   const rows = table(
     ["NODE_ID", "MODE", "USED", "FREE", "TOTAL", "VOLUMES", "SNAPSHOTS", "UPDATED_AT", "ERROR"],
-    items.map((one) => [
-      one.node_id,
-      one.mode,
-      `${one.usage_pct}%`,
-      formatBytes(one.free_bytes),
-      formatBytes(one.total_bytes),
-      String(one.volume_count ?? "-"),
-      String(one.snapshot_count ?? "-"),
-      new Date(one.last_updated_at * 1_000).toISOString(),
-      one.last_error || "-",
+    items.map((report) => [
+      report.node_id,
+      report.mode,
+      `${report.usage_pct}%`,
+      formatBytes(report.free_bytes),
+      formatBytes(report.total_bytes),
+      String(report.volume_count ?? "-"),
+      String(report.snapshot_count ?? "-"),
+      new Date(report.last_updated_at * 1_000).toISOString(),
+      report.last_error || "-",
     ]),
   );
   const caches = items.flatMap(({ node_id, build_cache_bytes: bytes = 0 }) =>

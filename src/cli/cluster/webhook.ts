@@ -35,7 +35,7 @@ const withSettings = (command: Command): Command =>
     .option("--attempts <count>", "attempts until an event is dropped", wholeNumber);
 
 async function readSettings({ url, event, secretFile, attempts }: Flags) {
-  const events = event?.flatMap((one) => one.split(",").map((type) => type.trim()));
+  const events = event?.flatMap((text) => text.split(",").map((type) => type.trim()));
   if (secretFile === undefined) return { url, events, attempts };
   const text = await readTextFile(secretFile, "the secret file");
   const secret = parseBearerToken(text, `the secret file ${secretFile}`, "invalid_request");
@@ -63,10 +63,10 @@ function warnUnreachable(io: CliIo, { unanswered }: Pick<WebhookList, "unanswere
 const listText = ({ items }: WebhookList): string =>
   table(
     ["NAME", "ORIGIN", "EVENTS", "STATE", "PENDING", "DROPPED", "LAST_DELIVERED_AT", "ERROR"],
-    items.map((one) => [
-      ...[one.name, one.origin, one.events.join(","), webhookState(one)],
-      ...[String(one.pending), String(one.dropped), one.last_delivered_at ?? ""],
-      webhookState(one) === "OK" ? "" : (one.failures[0]?.error ?? ""),
+    items.map((webhook) => [
+      ...[webhook.name, webhook.origin, webhook.events.join(","), webhookState(webhook)],
+      ...[String(webhook.pending), String(webhook.dropped), webhook.last_delivered_at ?? ""],
+      webhookState(webhook) === "OK" ? "" : (webhook.failures[0]?.error ?? ""),
     ]),
   );
 
@@ -74,9 +74,9 @@ function infoText(info: WebhookInfo): string {
   const { failures, unanswered: _silent, ...fields } = info;
   const head = lines(Object.entries({ ...fields, state: webhookState(info) }));
   if (failures.length === 0) return head;
-  const rows = failures.map((one) => [
-    ...[one.at, one.type, one.subject, one.node_id, String(one.attempts)],
-    ...[one.next_attempt_at ?? "DROPPED", one.error],
+  const rows = failures.map((failure) => [
+    ...[failure.at, failure.type, failure.subject, failure.node_id, String(failure.attempts)],
+    ...[failure.next_attempt_at ?? "DROPPED", failure.error],
   ]);
   const columns = ["FAILED_AT", "EVENT", "SUBJECT", "NODE", "ATTEMPTS", "NEXT_ATTEMPT", "ERROR"];
   return `${head}\n${table(columns, rows)}`;

@@ -27,8 +27,8 @@ interface WaitFlags {
   readonly interval?: number;
 }
 
-const withDetach = (one: Command): Command =>
-  one
+const withDetach = (command: Command): Command =>
+  command
     .option("--detach", "return at once")
     .option("--wait", "wait until the job ends")
     .addOption(new Option("--no-wait", "the same as --detach").hideHelp())
@@ -41,8 +41,12 @@ const newKeyHeader = () => ({ "idempotency-key": newKey() });
 type FromImage = CreateFlags & WaitFlags & { readonly alias?: string };
 
 /** Only a port that was named is probed. */
-async function fromImageRequest({ context: { io } }: CubeShell, flags: FromImage, one: Command) {
-  const isGiven = one.getOptionValueSource("writableLayerSize") !== "default";
+async function fromImageRequest(
+  { context: { io } }: CubeShell,
+  flags: FromImage,
+  command: Command,
+) {
+  const isGiven = command.getOptionValueSource("writableLayerSize") !== "default";
   required(isGiven ? flags.writableLayerSize : undefined, "writable-layer-size");
   const name = flags.alias ?? flags.name;
   const path = flags.probePath ?? DEFAULT_PROBE_PATH;
@@ -64,9 +68,9 @@ function registerFromImage(group: Command, shell: CubeShell): void {
     .addOption(new Option("--alias <name>", "the same as --name").hideHelp())
     .addOption(new Option("--enable-ivshmem", "accepted without effect").hideHelp())
     .addOption(new Option("--enable-inject-envd", "every sandbox has envd").hideHelp())
-    .action(async (flags: FromImage, one: Command) =>
-      context.withClient(one, async (client) => {
-        const body = await fromImageRequest(shell, flags, one);
+    .action(async (flags: FromImage, command: Command) =>
+      context.withClient(command, async (client) => {
+        const body = await fromImageRequest(shell, flags, command);
         const job = await client.call("POST /v1/templates/from-image", {
           body,
           headers: newKeyHeader(),
@@ -93,8 +97,8 @@ function registerCreate(group: Command, shell: CubeShell): void {
     .addOption(new Option("--snapshot-dir <dir>", "accepted without effect").hideHelp())
     .option("--instance-type <type>", "replaces the request's instance type")
     .option("--node <node>", "node that may hold it, by id or address (repeat for more)", collect)
-    .action(async (file: string | undefined, flags: CreateOldFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (file: string | undefined, flags: CreateOldFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const { io } = context;
         const request = await readOldRequest(io, required(flags.file ?? file, "file"));
         const body = withFlags(io, request, flags);
@@ -117,8 +121,8 @@ function registerCommit(group: Command, shell: CubeShell): void {
     .argument("[file]", "create request for its sandboxes as JSON (default: the sandbox's own)")
     .option("--sandbox-id <id>", "the sandbox")
     .option("-f, --file <file>", "the create request, as a flag")
-    .action(async (given: string | undefined, flags: CommitFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (given: string | undefined, flags: CommitFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const sandbox_id = required(flags.sandboxId, "sandbox-id");
         const file = flags.file ?? given;
         if (file === undefined && hasNetworkFlags(flags)) throw needsFile();
@@ -155,8 +159,8 @@ function registerRedo(group: Command, shell: CubeShell): void {
     .option("--template-id <id>", "the template, as a flag")
     .option("--node <node>", "only on this node, by id or address (repeat for more)", collect)
     .option("--failed-only", "only where the replica has failed")
-    .action(async (id: string | undefined, flags: RedoFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (id: string | undefined, flags: RedoFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const params = { id: required(flags.templateId ?? id, "template-id") };
         const job = await client.call("POST /v1/templates/{id}/redo", {
           params,

@@ -125,8 +125,8 @@ export function registerJobCommands(group: Command, shell: CubeShell): void {
   const { context, output } = shell;
   command(shell, group, "status", "show the job of a template")
     .option("--job-id <id>", "the job")
-    .action(async (flags: JobFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (flags: JobFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const job = await readJob(client, required(flags.jobId, "job-id"));
         if (flags.json === true) output.json(envelope({ job: jobResponse(job) }));
         else output.details(jobDetails(job));
@@ -135,8 +135,8 @@ export function registerJobCommands(group: Command, shell: CubeShell): void {
   command(shell, group, "watch", "follow the job of a template to its end")
     .option("--job-id <id>", "the job")
     .option("--interval <time>", "polling interval", seconds, 2)
-    .action(async (flags: JobFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (flags: JobFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const id = required(flags.jobId, "job-id");
         const ended = await follow(shell, client, id, watchJobLines(output, flags.interval));
         if (flags.json === true) output.json(envelope({ job: jobResponse(ended) }));
@@ -150,8 +150,8 @@ export function registerBuildCommands(group: Command, shell: CubeShell): readonl
   const { context, output } = shell;
   const status = command(shell, group, "build-status", "show the progress of a sandbox's commit")
     .option("--build-id <id>", "the build, as tpl commit prints it")
-    .action(async (flags: JobFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (flags: JobFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const job = await readJob(client, required(flags.buildId, "build-id"));
         if (flags.json === true) output.json(envelope(buildResponse(job)));
         else output.details(buildDetails(job));
@@ -160,8 +160,8 @@ export function registerBuildCommands(group: Command, shell: CubeShell): readonl
   const watch = command(shell, group, "build-watch", "follow a sandbox's template until it is made")
     .option("--build-id <id>", "the build, as tpl commit prints it")
     .option("--interval <time>", "polling interval", seconds, 2)
-    .action(async (flags: JobFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (flags: JobFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const id = required(flags.buildId, "build-id");
         const ended = await follow(shell, client, id, {
           summarize: (job) => JSON.stringify(buildDetails(job)),

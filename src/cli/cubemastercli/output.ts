@@ -20,7 +20,7 @@ const formatDetail = ([name, value]: Detail): string => `${name}: ${plain(String
 /** As the other commands of this program write: everything to standard output. */
 export function ownOutput(io: CliIo): OldOutput {
   const details = (all: readonly Detail[]) =>
-    io.out(all.map((one) => `${formatDetail(one)}\n`).join(""));
+    io.out(all.map((detail) => `${formatDetail(detail)}\n`).join(""));
   return {
     details,
     heading: details,

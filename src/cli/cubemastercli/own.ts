@@ -9,7 +9,7 @@ import { registerDisks, registerOperation, registerRollback } from "./snapshots.
 import { registerSetAlias } from "./templates.ts";
 
 const findGroup = (program: Command, name: string): Command => {
-  const group = program.commands.find((one) => one.name() === name);
+  const group = program.commands.find((command) => command.name() === name);
   if (group === undefined) throw new Error(`there is no command ${name}`);
   return group;
 };

@@ -91,55 +91,55 @@ export const buildResponse = (job: JobInfo) =>
     message: job.error_message,
   });
 
-export const templateSummary = (one: TemplateInfo) =>
+export const templateSummary = (template: TemplateInfo) =>
   filled({
-    template_id: one.template_id,
-    instance_type: one.instance_type,
-    version: one.version,
-    status: one.status,
-    last_error: one.last_error,
-    display_name: one.display_name,
-    created_at: timeText(one.created_at),
-    image_info: one.image_info,
-    job_id: one.job_id,
+    template_id: template.template_id,
+    instance_type: template.instance_type,
+    version: template.version,
+    status: template.status,
+    last_error: template.last_error,
+    display_name: template.display_name,
+    created_at: timeText(template.created_at),
+    image_info: template.image_info,
+    job_id: template.job_id,
   });
 
 export type TemplateDetail = ResponseOf<"GET /v1/templates/{id}">;
 
-export const templateResponse = (one: TemplateDetail) => ({
-  ...templateSummary(one),
-  replicas: one.replicas,
-  ...(one.create_request === undefined ? {} : { create_request: one.create_request }),
-  cube_egress_ca_baked: one.cube_egress_ca_baked,
-  cube_egress_ca_fingerprint: one.cube_egress_ca_fingerprint,
-  cube_egress_ca_targets_written: one.cube_egress_ca_targets_written,
+export const templateResponse = (template: TemplateDetail) => ({
+  ...templateSummary(template),
+  replicas: template.replicas,
+  ...(template.create_request === undefined ? {} : { create_request: template.create_request }),
+  cube_egress_ca_baked: template.cube_egress_ca_baked,
+  cube_egress_ca_fingerprint: template.cube_egress_ca_fingerprint,
+  cube_egress_ca_targets_written: template.cube_egress_ca_targets_written,
 });
 
-export const renderResponse = (one: RenderedRequest) => ({
-  api_request: one.api_request,
-  merged_request: one.merged_request,
-  cubelet_request: one.host_request,
+export const renderResponse = (request: RenderedRequest) => ({
+  api_request: request.api_request,
+  merged_request: request.merged_request,
+  cubelet_request: request.host_request,
 });
 
-export const snapshotResponse = (one: SnapshotInfo) => {
-  const { parent_id: _parent, protected: _protected, ...fields } = one;
-  const { created_at: created, updated_at: updated } = one;
+export const snapshotResponse = (snapshot: SnapshotInfo) => {
+  const { parent_id: _parent, protected: _protected, ...fields } = snapshot;
+  const { created_at: created, updated_at: updated } = snapshot;
   return filled({ ...fields, created_at: timeText(created), updated_at: timeText(updated) });
 };
 
-export const operationResponse = (one: SnapshotOperation) => {
-  const { nodes: _nodes, skipped: _skipped, ...fields } = one;
+export const operationResponse = (operation: SnapshotOperation) => {
+  const { nodes: _nodes, skipped: _skipped, ...fields } = operation;
   return filled(fields);
 };
 
 export const storageResponse = ({ items }: StorageList) =>
-  items.map((one) => ({
-    node_id: one.node_id,
-    node_ip: one.node_ip,
-    usage_pct: one.usage_pct,
-    mode: one.mode,
-    last_error: one.last_error,
-    last_updated_at: one.last_updated_at,
+  items.map((report) => ({
+    node_id: report.node_id,
+    node_ip: report.node_ip,
+    usage_pct: report.usage_pct,
+    mode: report.mode,
+    last_error: report.last_error,
+    last_updated_at: report.last_updated_at,
   }));
 
 /** The rules for the network in one line. */

@@ -35,9 +35,9 @@ async function listens({ hostname, port, protocol }: URL): Promise<boolean> {
 function shuffled<T>(all: readonly T[]): T[] {
   const order = globalThis.crypto.getRandomValues(new Uint32Array(all.length));
   return all
-    .map((one, at) => ({ one, rank: order[at] ?? 0 }))
+    .map((node, at) => ({ one: node, rank: order[at] ?? 0 }))
     .sort((a, b) => a.rank - b.rank)
-    .map(({ one }) => one);
+    .map(({ one: item }) => item);
 }
 
 /**
@@ -46,14 +46,14 @@ function shuffled<T>(all: readonly T[]): T[] {
  */
 export async function chooseServer({ address, port }: Addressed): Promise<string | undefined> {
   if (address === undefined && port === undefined) return undefined;
-  const names = (address ?? "127.0.0.1").split(",").map((one) => one.trim());
+  const names = (address ?? "127.0.0.1").split(",").map((address) => address.trim());
   const all = names
-    .filter((one) => one !== "")
-    .map((one) => parseServerUrl(one, port ?? DEFAULT_PORT));
+    .filter((name) => name !== "")
+    .map((name) => parseServerUrl(name, port ?? DEFAULT_PORT));
   if (all.length === 0) throw new AppError("config_invalid", "--address names no node");
   const order = shuffled(all);
   if (order.length > 1) {
-    for (const one of order) if (await listens(one)) return one.origin;
+    for (const url of order) if (await listens(url)) return url.origin;
   }
   return order[0]?.origin;
 }

@@ -26,7 +26,7 @@ export const command = (
 ): Command => withJson(group.command(name, { hidden: isHidden })).description(about);
 
 /** Adds flags that change what the request's file says about the network. */
-export function withNetwork(one: Command, isHidden = false): Command {
+export function withNetwork(command: Command, isHidden = false): Command {
   const flags = [
     new Option("--allow-internet-access", "let the guest reach the internet"),
     new Option("--no-allow-internet-access", "keep the guest off the internet"),
@@ -38,7 +38,7 @@ export function withNetwork(one: Command, isHidden = false): Command {
   ];
   for (const flag of flags) {
     if (flag.required) flag.argParser(collect);
-    one.addOption(flag.hideHelp(isHidden));
+    command.addOption(flag.hideHelp(isHidden));
   }
-  return one;
+  return command;
 }

@@ -29,29 +29,29 @@ interface Flags {
   readonly interval?: number;
 }
 
-const operationDetails = (one: SnapshotOperation): readonly Detail[] => [
-  ["operation_id", one.operation_id],
-  ["snapshot_id", one.snapshot_id],
-  ["sandbox_id", one.sandbox_id],
-  ["operation", one.operation],
-  ["status", one.status],
-  ["phase", one.phase],
-  ["progress", `${Math.floor(one.progress)}%`],
-  ...(one.error_message === "" ? [] : [["error_message", one.error_message] as const]),
+const operationDetails = (operation: SnapshotOperation): readonly Detail[] => [
+  ["operation_id", operation.operation_id],
+  ["snapshot_id", operation.snapshot_id],
+  ["sandbox_id", operation.sandbox_id],
+  ["operation", operation.operation],
+  ["status", operation.status],
+  ["phase", operation.phase],
+  ["progress", `${Math.floor(operation.progress)}%`],
+  ...(operation.error_message === "" ? [] : [["error_message", operation.error_message] as const]),
 ];
 
-const snapshotDetails = (one: SnapshotInfo): readonly Detail[] => [
-  ["snapshot_id", one.snapshot_id],
-  ["status", one.status],
-  ["display_name", one.display_name],
-  ["origin_sandbox_id", one.origin_sandbox_id],
-  ["origin_node_id", one.origin_node_id],
-  ["backend", one.storage_backend],
-  ["runtime_ref_count", one.runtime_ref_count],
-  ...(one.runtime_ref_sandboxes.length === 0
+const snapshotDetails = (snapshot: SnapshotInfo): readonly Detail[] => [
+  ["snapshot_id", snapshot.snapshot_id],
+  ["status", snapshot.status],
+  ["display_name", snapshot.display_name],
+  ["origin_sandbox_id", snapshot.origin_sandbox_id],
+  ["origin_node_id", snapshot.origin_node_id],
+  ["backend", snapshot.storage_backend],
+  ["runtime_ref_count", snapshot.runtime_ref_count],
+  ...(snapshot.runtime_ref_sandboxes.length === 0
     ? []
-    : [["runtime_ref_sandboxes", one.runtime_ref_sandboxes.join(",")] as const]),
-  ...(one.last_error === "" ? [] : [["last_error", one.last_error] as const]),
+    : [["runtime_ref_sandboxes", snapshot.runtime_ref_sandboxes.join(",")] as const]),
+  ...(snapshot.last_error === "" ? [] : [["last_error", snapshot.last_error] as const]),
 ];
 
 const readSnapshot = async (client: Client, id: string, query = {}): Promise<SnapshotInfo> =>
@@ -67,8 +67,8 @@ function registerCreate(group: Command, shell: CubeShell): void {
   command(shell, group, "create", "save the state of a running sandbox")
     .option("--sandbox-id <id>", "the sandbox")
     .option("--display-name <name>", "name of the snapshot")
-    .action(async (flags: Flags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
         const params = { id: required(flags.sandboxId, "sandbox-id") };
         const done = await client.call("POST /v1/sandboxes/{id}/snapshots", {
           params,
@@ -90,8 +90,8 @@ function registerList(group: Command, shell: CubeShell): void {
   command(shell, group, "list", "list snapshots")
     .alias("ls")
     .option("-o, --output <format>", "wide: more columns")
-    .action(async (flags: Flags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
         const items = await listAll(client, "GET /v1/snapshots", { query: { limit: 100 } });
         if (flags.json === true)
           return output.json(envelope({ data: items.map(snapshotResponse) }));
@@ -127,8 +127,8 @@ function registerOne(group: Command, shell: CubeShell): void {
     .argument("[snapshot]", "id")
     .option("--snapshot-id <id>", "the snapshot, as a flag")
     .option("--include-request", "also show the stored create request")
-    .action(async (id: string | undefined, flags: Flags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (id: string | undefined, flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
         const query = { include_request: flags.includeRequest };
         const snapshotId = required(flags.snapshotId ?? id, "snapshot-id");
         const found = await readSnapshot(client, snapshotId, query);
@@ -143,8 +143,8 @@ function registerOne(group: Command, shell: CubeShell): void {
     .argument("[snapshot]", "id")
     .option("--snapshot-id <id>", "the snapshot, as a flag")
     .option("--instance-type <type>", "accepted without effect")
-    .action(async (id: string | undefined, flags: Flags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (id: string | undefined, flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
         const done = await client.call("DELETE /v1/snapshots/{id}", {
           params: { id: required(flags.snapshotId ?? id, "snapshot-id") },
         });
@@ -157,8 +157,8 @@ function registerOne(group: Command, shell: CubeShell): void {
 export const registerDisks = (group: Command, name: string, shell: CubeShell): Command =>
   command(shell, group, name, "show how full each node's disk is, and what the node still accepts")
     .option("--refresh", "query every node now")
-    .action(async (flags: Flags, one: Command) =>
-      shell.context.withClient(one, async (client) => {
+    .action(async (flags: Flags, command: Command) =>
+      shell.context.withClient(command, async (client) => {
         const { output } = shell;
         const query = { refresh: flags.refresh };
         const list = await client.call("GET /v1/storage", { query });
@@ -180,8 +180,8 @@ export const registerRollback = (group: Command, shell: CubeShell): Command =>
     .option("--sandbox-id <id>", "the sandbox")
     .option("--snapshot-id <id>", "the snapshot")
     .option("--instance-type <type>", "accepted without effect")
-    .action(async (flags: Flags, one: Command) =>
-      shell.context.withClient(one, async (client) => {
+    .action(async (flags: Flags, command: Command) =>
+      shell.context.withClient(command, async (client) => {
         const params = { id: required(flags.sandboxId, "sandbox-id") };
         const snapshot_id = required(flags.snapshotId, "snapshot-id");
         const body = { snapshot_id, request_id: newKey() };
@@ -202,8 +202,8 @@ export function registerOperation(program: Command, shell: CubeShell): Command {
   command(shell, group, "status", "show an operation")
     .argument("[operation]", "id")
     .option("--operation-id <id>", "the operation, as a flag")
-    .action(async (id: string | undefined, flags: Flags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (id: string | undefined, flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
         const operationId = required(flags.operationId ?? id, "operation-id");
         writeOperation(output, flags, await readOperation(client, operationId));
       }),
@@ -212,8 +212,8 @@ export function registerOperation(program: Command, shell: CubeShell): Command {
     .argument("[operation]", "id")
     .option("--operation-id <id>", "the operation, as a flag")
     .option("--interval <time>", "polling interval", seconds, 2)
-    .action(async (id: string | undefined, flags: Flags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (id: string | undefined, flags: Flags, command: Command) =>
+      context.withClient(command, async (client) => {
         const operationId = required(flags.operationId ?? id, "operation-id");
         const first = await readOperation(client, operationId);
         const details = (now: { status: string; phase: string; progress: number }) =>

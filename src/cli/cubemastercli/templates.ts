@@ -27,36 +27,41 @@ const TEMPLATE_ID = "cube.master.appsnapshot.template.id";
 export const writeReplicas = (output: OldOutput, replicas: readonly ReplicaStatus[]): void =>
   output.table(
     ["NODE_ID", "NODE_IP", "STATUS", "PHASE", "SPEC", "ERROR"],
-    replicas.map((one) => [
-      ...[one.node_id, one.node_ip, one.status, one.phase],
-      ...[one.spec ?? "", one.error_message ?? ""],
+    replicas.map((replica) => [
+      ...[replica.node_id, replica.node_ip, replica.status, replica.phase],
+      ...[replica.spec ?? "", replica.error_message ?? ""],
     ]),
   );
 
-function caText(one: TemplateInfo): string {
-  const fingerprint = one.cube_egress_ca_fingerprint.slice(0, FINGERPRINT_CHARS) || "(none)";
-  const written = one.cube_egress_ca_targets_written;
-  return `baked=${one.cube_egress_ca_baked} fingerprint=${fingerprint} targets_written=${written}`;
+function caText(template: TemplateInfo): string {
+  const fingerprint = template.cube_egress_ca_fingerprint.slice(0, FINGERPRINT_CHARS) || "(none)";
+  const written = template.cube_egress_ca_targets_written;
+  return `baked=${template.cube_egress_ca_baked} fingerprint=${fingerprint} targets_written=${written}`;
 }
 
-export function writeTemplate(output: OldOutput, one: TemplateDetail): void {
+export function writeTemplate(output: OldOutput, template: TemplateDetail): void {
   const known = (name: string, value: string): Detail[] => (value === "" ? [] : [[name, value]]);
   output.heading([
-    ["template_id", one.template_id],
-    ...known("alias", one.display_name),
-    ["instance_type", one.instance_type],
-    ["version", one.version],
-    ["status", one.status],
-    ...known("created_at", timeText(one.created_at)),
-    ...known("image_info", one.image_info),
-    ...known("last_error", one.last_error),
-    ...known("job_id", one.job_id),
-    ["cube_egress_ca", caText(one)],
-    ...(one.create_request === undefined
+    ["template_id", template.template_id],
+    ...known("alias", template.display_name),
+    ["instance_type", template.instance_type],
+    ["version", template.version],
+    ["status", template.status],
+    ...known("created_at", timeText(template.created_at)),
+    ...known("image_info", template.image_info),
+    ...known("last_error", template.last_error),
+    ...known("job_id", template.job_id),
+    ["cube_egress_ca", caText(template)],
+    ...(template.create_request === undefined
       ? []
-      : [["cube_network_config", networkText(one.create_request.cube_network_config)] as const]),
+      : [
+          [
+            "cube_network_config",
+            networkText(template.create_request.cube_network_config),
+          ] as const,
+        ]),
   ]);
-  writeReplicas(output, one.replicas);
+  writeReplicas(output, template.replicas);
 }
 
 interface ListFlags {
@@ -69,8 +74,8 @@ function registerList(group: Command, shell: CubeShell): void {
   command(shell, group, "list", "list templates")
     .alias("ls")
     .option("-o, --output <format>", "wide: more columns")
-    .action(async (flags: ListFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (flags: ListFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const items = await listAll(client, "GET /v1/templates", { query: { kind: "template" } });
         if (flags.json === true) return output.json(envelope({ data: items.map(templateSummary) }));
         const isWide = flags.output?.trim().toLowerCase() === "wide";
@@ -99,8 +104,8 @@ function registerInfo(group: Command, shell: CubeShell): void {
     .argument("[template]", "id or name")
     .option("--template-id <id>", "the template, as a flag")
     .option("--include-request", "also show the stored create request")
-    .action(async (id: string | undefined, flags: InfoFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (id: string | undefined, flags: InfoFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const query = { include_request: flags.includeRequest };
         const found = await client.call("GET /v1/templates/{id}", {
           params: { id: required(flags.templateId ?? id, "template-id") },
@@ -125,8 +130,8 @@ function registerDelete(group: Command, shell: CubeShell): void {
     .argument("[templates...]", "ids or names")
     .option("--template-id <id>", "a template, as a flag")
     .option("--force", "also give up its tags, and cancel its jobs")
-    .action(async (ids: string[], flags: DeleteFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (ids: string[], flags: DeleteFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const all = flags.templateId === undefined ? ids : [flags.templateId];
         required(all[0], "template-id");
         const failed: string[] = [];
@@ -155,8 +160,8 @@ interface RenderFlags {
 const counts = ({ containers = [], volumes = [], network_type: network = "" }: SandboxRequest) =>
   `containers=${containers.length} volumes=${volumes.length} network=${network}`;
 
-function renderDetails(one: RenderedRequest, templateId: string): readonly Detail[] {
-  const { api_request: api, merged_request: merged, host_request: host } = one;
+function renderDetails(request: RenderedRequest, templateId: string): readonly Detail[] {
+  const { api_request: api, merged_request: merged, host_request: host } = request;
   const { runtime_handler: runtime = "", namespace = "", volumes = [] } = merged;
   const ports = host.exposed_ports.length;
   return [
@@ -175,8 +180,8 @@ function registerRender(group: Command, shell: CubeShell): void {
     .argument("[file]", "sandbox create request as JSON")
     .option("-f, --file <file>", "the request, as a flag")
     .option("--template-id <id>", "the template; takes precedence over the request's")
-    .action(async (given: string | undefined, flags: RenderFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (given: string | undefined, flags: RenderFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const file = flags.file ?? given;
         const body = file === undefined ? {} : await readOldRequest(context.io, file);
         const { annotations } = body as SandboxRequest;
@@ -203,8 +208,8 @@ export function registerSetAlias(group: Command, shell: CubeShell): Command {
     .option("--template-id <id>", "the template, as a flag")
     .option("--alias <name>", "the new name; a blank one removes it")
     .option("--clear", "remove the name")
-    .action(async (id: string | undefined, flags: AliasFlags, one: Command) =>
-      context.withClient(one, async (client) => {
+    .action(async (id: string | undefined, flags: AliasFlags, command: Command) =>
+      context.withClient(command, async (client) => {
         const alias = flags.clear === true ? "" : flags.alias;
         if (alias === undefined) {
           throw new AppError("invalid_request", "--alias NAME or --clear is required");

@@ -17,7 +17,7 @@ export async function attach(
   const { items } = await client.call("GET /v1/sandboxes/{id}/processes", {
     params: { id: sandboxId },
   });
-  const { pid, main } = items.find((one) => one.main !== undefined) ?? {};
+  const { pid, main } = items.find((process) => process.main !== undefined) ?? {};
   if (pid === undefined || main === undefined) {
     const meta = { hint: `follow its output: templatecenter logs -f ${sandboxId}` };
     throw new AppError("wrong_status", `sandbox ${sandboxId} has no command that run has started`, {

@@ -22,8 +22,8 @@ interface Kind {
 const sandboxes: Kind = {
   fetch: (client, id) => client.call("GET /v1/sandboxes/{id}", { params: { id } }),
   idKind: "sandbox",
-  view: async (client, one: SandboxInfo) =>
-    views.sandboxView(await views.fetchTemplates(client, [one])),
+  view: async (client, sandbox: SandboxInfo) =>
+    views.sandboxView(await views.fetchTemplates(client, [sandbox])),
 };
 const snapshots: Kind = {
   fetch: (client, id) => client.call("GET /v1/snapshots/{id}", { params: { id } }),

@@ -29,11 +29,11 @@ export async function printVersions(
   const nodes = (await listAll(client, "GET /v1/nodes")).map(
     ({ node_id, version, driver, healthy }) => ({ node_id, version, driver, healthy }),
   );
-  const rows = nodes.map((one) => [
-    one.node_id,
-    one.version,
-    one.driver,
-    one.healthy ? "up" : "down",
+  const rows = nodes.map((node) => [
+    node.node_id,
+    node.version,
+    node.driver,
+    node.healthy ? "up" : "down",
   ]);
   io.out(
     flags.json === true

@@ -52,7 +52,7 @@ export async function findDaemon(io: CliIo, dataDir: string): Promise<RunningDae
     );
     const { pid, url, version, node_id } = await readDaemonFile(dataDir);
     const running_sandboxes = items.filter(
-      (one) => one.status === "RUNNING" && one.asleep_since === undefined,
+      (sandbox) => sandbox.status === "RUNNING" && sandbox.asleep_since === undefined,
     ).length;
     return { node_id, version, pid, url, data_dir: dataDir, running_sandboxes };
   } catch (error) {

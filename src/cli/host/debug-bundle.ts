@@ -75,11 +75,11 @@ async function collect(context: CliContext, command: Command, version: string): 
   await bundle.add("doctor.txt", async () => {
     const findings = await collectFindings(context, command);
     return findingsText(
-      findings.map((one) => ({
-        ...one,
+      findings.map((finding) => ({
+        ...finding,
         // Errors of background work may quote values that only the daemon knows. Its log has them.
-        detail: clean(one.detail.replace(/( has failed \d+ times): .*/, "$1")),
-        fix: one.fix && clean(one.fix),
+        detail: clean(finding.detail.replace(/( has failed \d+ times): .*/, "$1")),
+        fix: finding.fix && clean(finding.fix),
       })),
     );
   });
@@ -112,7 +112,7 @@ export async function writeDebugBundle(
   await checkOutput(path, "create");
   const { files, missing } = await collect(context, command, version);
   io.interrupted.throwIfAborted();
-  const notes = missing.map((one) => `not included: ${plain(one)}\n`);
+  const notes = missing.map((part) => `not included: ${plain(part)}\n`);
   if (command.getOptionValue("guestOutput") === true) {
     notes.push("jobs/ has the output of guests, which may show secrets\n");
   }

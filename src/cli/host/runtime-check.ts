@@ -75,7 +75,7 @@ const formatResult = ({ id, rule, result, detail }: CheckResult): string => {
 
 function conclude(results: readonly CheckResult[], options: CheckOptions, io: CliIo): void {
   const count = (result: CheckResult["result"]) =>
-    results.filter((one) => one.result === result).length;
+    results.filter((checkResult) => checkResult.result === result).length;
   const bad = count("failed") + count("not reached");
   const left = count("not offered");
   const text = `${count("ok")} of ${results.length} rules kept${left === 0 ? "" : `, ${left} not offered`}`;

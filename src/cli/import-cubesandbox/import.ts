@@ -95,12 +95,12 @@ const describeFailure = (error: unknown): string => {
 };
 
 const createResult = (
-  one: ListedTemplate,
+  template: ListedTemplate,
   outcome: Outcome,
   more: Partial<Result> = {},
 ): Result => ({
-  template_id: one.template_id,
-  name: one.display_name,
+  template_id: template.template_id,
+  name: template.display_name,
   outcome,
   local_template_id: "",
   job_id: "",
@@ -171,15 +171,15 @@ async function take(run: Run, found: Found, file: WantedFile, name: string) {
   }
 }
 
-async function carryOut(run: Run, one: ListedTemplate, plan: Plan): Promise<Result> {
-  if (plan.do === "refuse") return createResult(one, "refused", { note: plan.why });
+async function carryOut(run: Run, template: ListedTemplate, plan: Plan): Promise<Result> {
+  if (plan.do === "refuse") return createResult(template, "refused", { note: plan.why });
   if (plan.do === "nothing") {
     const { template_id, status, last_error } = plan.here;
     const isFailed = status === "FAILED";
     const note = isFailed
       ? `FAILED here: ${last_error}; templatecenter tpl redo ${template_id}`
       : "";
-    return createResult(one, isFailed ? "failed" : "present", {
+    return createResult(template, isFailed ? "failed" : "present", {
       local_template_id: template_id,
       note,
     });
@@ -190,14 +190,14 @@ async function carryOut(run: Run, one: ListedTemplate, plan: Plan): Promise<Resu
     const isTaken = plan.do === "take";
     const local_template_id = isTaken ? found.templateId : "";
     const outcome = isTaken ? "planned_import" : "planned_rebuild";
-    return createResult(one, outcome, { local_template_id, note: notes.join("; ") });
+    return createResult(template, outcome, { local_template_id, note: notes.join("; ") });
   }
-  const { name, note } = await nameHere(run.client, one.display_name, run.names);
+  const { name, note } = await nameHere(run.client, template.display_name, run.names);
   if (note !== "") notes.push(note);
   if (name !== "") run.names.add(name);
   if (plan.do === "rebuild") {
     const { template_id, job_id } = await rebuild(run, found, name);
-    return createResult(one, "rebuilding", {
+    return createResult(template, "rebuilding", {
       local_template_id: template_id,
       job_id,
       note: notes.join("; "),
@@ -207,22 +207,22 @@ async function carryOut(run: Run, one: ListedTemplate, plan: Plan): Promise<Resu
   if (resizeNote !== "") notes.push(resizeNote);
   const done = { local_template_id: job.template_id, note: notes.join("; ") };
   return job.outcome === "present"
-    ? createResult(one, "present", done)
-    : createResult(one, "importing", { ...done, job_id: job.job_id });
+    ? createResult(template, "present", done)
+    : createResult(template, "importing", { ...done, job_id: job.job_id });
 }
 
 /** Falls back to a build from the image if the template's file is missing or corrupt. */
-async function carryOutOrRebuild(run: Run, one: ListedTemplate, plan: Plan): Promise<Result> {
+async function carryOutOrRebuild(run: Run, template: ListedTemplate, plan: Plan): Promise<Result> {
   try {
-    return await carryOut(run, one, plan);
+    return await carryOut(run, template, plan);
   } catch (error) {
     const isFile =
       isAppError(error, "artifact_corrupt") || isAppError(error, "artifact_source_missing");
     if (!isFile || plan.do !== "take") throw error;
-    run.names.delete(one.display_name);
+    run.names.delete(template.display_name);
     const other = planWithout(plan.found, error.message, { rebuild: run.flags.rebuild === true });
-    if (other.do === "refuse") return createResult(one, "failed", { note: other.why });
-    return carryOut(run, one, other);
+    if (other.do === "refuse") return createResult(template, "failed", { note: other.why });
+    return carryOut(run, template, other);
   }
 }
 
@@ -238,7 +238,7 @@ async function planAll(run: Run, wanted: readonly ListedTemplate[]): Promise<Pla
   const signal = context.io.interrupted;
   const deps = { client, service, rebuild: flags.rebuild === true, signal };
   const plans: Plan[] = [];
-  for (const one of wanted) plans.push(await planFor(deps, one, flags.all !== true));
+  for (const template of wanted) plans.push(await planFor(deps, template, flags.all !== true));
   return plans;
 }
 
@@ -250,23 +250,23 @@ async function takeAll(
 ): Promise<Result[]> {
   const results: Result[] = [];
   let common = "";
-  for (const [index, one] of wanted.entries()) {
+  for (const [index, template] of wanted.entries()) {
     const plan = plans[index];
     if (plan === undefined) continue;
     const isWork = plan.do === "take" || plan.do === "rebuild";
     if (common !== "" && isWork) {
-      results.push(createResult(one, "failed", { note: `not tried after: ${common}` }));
+      results.push(createResult(template, "failed", { note: `not tried after: ${common}` }));
       continue;
     }
     try {
-      const result = await carryOutOrRebuild(run, one, plan);
+      const result = await carryOutOrRebuild(run, template, plan);
       results.push(result);
       if (result.outcome !== "failed") await removeUnused(run, plan, plans.slice(index + 1));
     } catch (error) {
       run.context.io.interrupted.throwIfAborted();
       const note = describeFailure(error);
       if (isAppError(error) && COMMON.includes(error.code)) common = note;
-      results.push(createResult(one, "failed", { note }));
+      results.push(createResult(template, "failed", { note }));
     }
   }
   return results;
@@ -323,7 +323,8 @@ export async function importFromCube(
   let results: Result[];
   try {
     results = await takeAll(run, wanted, await planAll(run, wanted));
-    if (flags.detach !== true) results = await Promise.all(results.map((one) => ended(run, one)));
+    if (flags.detach !== true)
+      results = await Promise.all(results.map((result) => ended(run, result)));
   } catch (error) {
     if (!io.interrupted.aborted || error instanceof Interrupted) throw error;
     throw new Interrupted("run the same command again to continue");

@@ -56,10 +56,10 @@ export function chosen(
   service: string,
 ): ListedTemplate[] {
   const found = names.map((name) => {
-    const one =
+    const template =
       all.find(({ template_id }) => template_id === name) ??
       all.find(({ display_name }) => display_name === name);
-    if (one !== undefined) return one;
+    if (template !== undefined) return template;
     throw new AppError("template_not_found", `${service} has no template ${JSON.stringify(name)}`, {
       meta: { hint: `list them: templatecenter import cubesandbox ${service}` },
     });
@@ -121,11 +121,11 @@ export function planWithout(found: Found, why: string, { rebuild }: { rebuild: b
 /** @param isNamed the user has named this template, so it is tried even if it failed there */
 export async function planFor(
   deps: PlanDeps,
-  one: ListedTemplate,
+  template: ListedTemplate,
   isNamed: boolean,
 ): Promise<Plan> {
   const { client, service } = deps;
-  const { template_id: id, status } = one;
+  const { template_id: id, status } = template;
   if (id.startsWith("snap-")) {
     const why = "a sandbox's snapshot: its memory and disk exist only on its host there";
     return { do: "refuse", why };
@@ -133,7 +133,7 @@ export async function planFor(
   const here = await findHere(client, id);
   if (here !== undefined) return { do: "nothing", here };
   if (status === "FAILED" && !isNamed) {
-    const why = `FAILED there: ${one.last_error || "no reason"}; name it to take it anyway`;
+    const why = `FAILED there: ${template.last_error || "no reason"}; name it to take it anyway`;
     return { do: "refuse", why };
   }
   if (!["READY", "PARTIALLY_READY", "FAILED"].includes(status)) {
@@ -143,7 +143,7 @@ export async function planFor(
   const request = readOldRequest(old.create_request);
   if (request === undefined)
     return { do: "refuse", why: "it has no create request that can be read" };
-  if ((await service.operation(one.job_id)) === "COMMIT") {
+  if ((await service.operation(template.job_id)) === "COMMIT") {
     const why = "made from a sandbox, whose disk exists only on its host there";
     return { do: "refuse", why };
   }

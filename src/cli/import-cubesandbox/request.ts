@@ -108,7 +108,7 @@ export const readOldRequest = (value: unknown): OldRequest | undefined =>
   requestSchema.safeParse(value).data;
 
 const firstContainer = ({ containers }: OldRequest): OldContainer =>
-  containers?.find((one) => one !== null && one !== undefined) ?? {};
+  containers?.find((container) => container !== null && container !== undefined) ?? {};
 
 export function readArtifact(request: OldRequest): NamedArtifact {
   const found = { ...request.annotations, ...firstContainer(request).image?.annotations };
@@ -126,7 +126,9 @@ export function readArtifact(request: OldRequest): NamedArtifact {
 
 const filled = <T extends object>(value: T): { [K in keyof T]: NonNullable<T[K]> } =>
   Object.fromEntries(
-    Object.entries(value).filter(([, one]) => one !== undefined && one !== null && one !== ""),
+    Object.entries(value).filter(
+      ([, field]) => field !== undefined && field !== null && field !== "",
+    ),
   ) as { [K in keyof T]: NonNullable<T[K]> };
 
 const within = (value: number | null | undefined, usual: number, min: number, max: number) =>
@@ -170,8 +172,8 @@ function toProcess(container: OldContainer) {
   return {
     command: container.command ?? [],
     args: container.args ?? [],
-    envs: (container.envs ?? []).flatMap((one) =>
-      one?.key ? [{ key: one.key, value: one.value ?? "" }] : [],
+    envs: (container.envs ?? []).flatMap((variable) =>
+      variable?.key ? [{ key: variable.key, value: variable.value ?? "" }] : [],
     ),
     ...(working_dir ? { working_dir } : {}),
     resources: { cpu: resources?.cpu || "2000m", mem: resources?.mem || "2000Mi" },
@@ -284,7 +286,7 @@ export function toImageRequest(
     writable_layer_size:
       parseSizeBytes(writableLayerSize) === undefined ? "1Gi" : writableLayerSize,
     ...filled({ instance_type: old.instance_type, network_type: old.network_type }),
-    exposed_ports: ports.filter((one) => Number.isInteger(one) && one > 0),
+    exposed_ports: ports.filter((port) => Number.isInteger(port) && port > 0),
     container_overrides: {
       ...toProcess(container),
       security_context: { user: containerUser(container) },

@@ -34,7 +34,7 @@ const commandChain = (command: Command): readonly Command[] =>
   command.parent === null ? [command] : [command, ...commandChain(command.parent)];
 
 const availableOptions = (command: Command): readonly Option[] =>
-  commandChain(command).flatMap((one) => one.createHelp().visibleOptions(one));
+  commandChain(command).flatMap((command) => command.createHelp().visibleOptions(command));
 
 const takesValue = (option: Option): boolean => option.required || option.optional;
 
@@ -56,7 +56,7 @@ function findCursor(program: Command, typed: readonly string[]): Cursor {
       cursor = { ...cursor, connection: { ...cursor.connection, [option.attributeName()]: value } };
     } else {
       const child = command.commands.find(
-        (one) => one.name() === word || one.aliases().includes(word),
+        (command) => command.name() === word || command.aliases().includes(word),
       );
       cursor = child === undefined ? { ...cursor, args: args + 1 } : { ...cursor, command: child };
     }
@@ -81,9 +81,9 @@ async function candidatesAt(
   }
   const below = args > 0 ? [] : command.createHelp().visibleCommands(command);
   // `import` takes a file or a command: a typed letter decides.
-  const isCommand = word !== "" && below.some((one) => one.name().startsWith(word));
+  const isCommand = word !== "" && below.some((command) => command.name().startsWith(word));
   if (command.commands.length > 0 && (command.registeredArguments.length === 0 || isCommand)) {
-    return below.map((one) => ({ value: one.name(), about: one.description() }));
+    return below.map((command) => ({ value: command.name(), about: command.description() }));
   }
   const { registeredArguments: known } = command;
   const argument = known[args] ?? (known.at(-1)?.variadic === true ? known.at(-1) : undefined);
@@ -255,12 +255,15 @@ export async function complete(
   const typed = option === "" ? words.slice(0, -1) : [...words.slice(0, -1), option.slice(0, -1)];
   const word = value ?? (last === "=" ? "" : last);
   const found = await candidatesAt(findCursor(program, typed), word, io);
-  if (found.some((one) => one.value === FILES)) return `${FILES}\n`;
+  if (found.some((candidate) => candidate.value === FILES)) return `${FILES}\n`;
   // Several builds may have one name; the first is the newest.
-  const byValue = new Map(found.toReversed().map((one) => [one.value, one]));
+  const byValue = new Map(found.toReversed().map((candidate) => [candidate.value, candidate]));
   return [...byValue.values()]
     .toReversed()
-    .filter((one) => one.value !== "" && one.value.startsWith(word))
-    .map((one) => `${option}${plain(one.value)}\t${plain(one.about).replaceAll("\t", " ")}\n`)
+    .filter((candidate) => candidate.value !== "" && candidate.value.startsWith(word))
+    .map(
+      (candidate) =>
+        `${option}${plain(candidate.value)}\t${plain(candidate.about).replaceAll("\t", " ")}\n`,
+    )
     .join("");
 }

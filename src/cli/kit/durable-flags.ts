@@ -41,8 +41,8 @@ export function recoveryText({ recovered }: Pick<Shown, "recovered">): string | 
 }
 
 /** The lines of a detail view of a sandbox or a template. */
-export function durableLines(one: Shown): (readonly [string, string])[] {
-  const { durable, checkpoint_every_s: seconds, checkpoint, stale_copy_of } = one;
+export function durableLines(shown: Shown): (readonly [string, string])[] {
+  const { durable, checkpoint_every_s: seconds, checkpoint, stale_copy_of } = shown;
   const lines = {
     durable: durable === undefined ? undefined : durable ? "yes" : "no",
     checkpoint_every:
@@ -50,7 +50,7 @@ export function durableLines(one: Shown): (readonly [string, string])[] {
     checkpoint:
       checkpoint &&
       `${checkpoint.taken_at}${checkpoint.is_current ? ", current" : ""}, on ${checkpoint.holders.join(", ") || "no other node"}`,
-    recovered: recoveryText(one),
+    recovered: recoveryText(shown),
     stale_copy_of,
   };
   return Object.entries(lines).flatMap(([name, text]) =>

@@ -48,7 +48,7 @@ export function separateArguments(program: Command, argv: readonly string[]): Se
     if (word.startsWith("-") && word !== "-") {
       if (takesNext(command, word)) at++;
     } else if (!WITH_COMMAND.includes(path)) {
-      const child = command.commands.find((one) => one.name() === word);
+      const child = command.commands.find((command) => command.name() === word);
       if (child === undefined) break;
       command = child;
       path = `${path} ${word}`.trim();

@@ -61,8 +61,8 @@ export async function showJob(
   flags: WaitFlags & { readonly name?: string | undefined },
 ): Promise<void> {
   const { io } = context;
-  const print = (one: JobInfo, name: string | undefined) =>
-    flags.json === true ? io.out(json(one)) : printJobResult(io, one, name);
+  const print = (job: JobInfo, name: string | undefined) =>
+    flags.json === true ? io.out(json(job)) : printJobResult(io, job, name);
   if (flags.detach === true || (flags.wait !== true && !io.isTty)) {
     print(job, flags.name);
     if (flags.json !== true) io.err(`hint: follow it: templatecenter tpl watch ${job.job_id}\n`);

@@ -3,8 +3,8 @@ import { formatBytes } from "../../domain/core.ts";
 import type { SandboxInfo, VolumeInfo } from "../../domain/index.ts";
 
 /** Describes the forwarded ports of a sandbox: `80->127.0.0.1:37231`. */
-export const portsText = (one: SandboxInfo): string =>
-  Object.entries(one.ports)
+export const portsText = (sandbox: SandboxInfo): string =>
+  Object.entries(sandbox.ports)
     .map(([guest, { host, port }]) => `${guest}->${host}:${port}`)
     .join(", ");
 
@@ -16,7 +16,7 @@ export function usersText({ used_by, needed_by = [], unreachable }: VolumeInfo):
       shared && status !== "STOPPED" && used_by.every((user) => user.sandbox_id !== sandbox_id),
   );
   return [
-    ...used_by.map((one) => `${one.sandbox_id}${one.read_only ? " (ro)" : ""}`),
+    ...used_by.map((user) => `${user.sandbox_id}${user.read_only ? " (ro)" : ""}`),
     ...served.map(({ sandbox_id }) => `${sandbox_id} (served)`),
   ].join(", ");
 }

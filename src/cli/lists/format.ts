@@ -32,7 +32,7 @@ function compileAction<T>(source: string, named: NamedFields<T>): (item: T) => s
   const [, name = path, label] = /^((?:Config\.)?Labels)\.(.+)$/.exec(path) ?? [];
   const read = Object.hasOwn(named, name) ? named[name] : undefined;
   if (read === undefined && /^[A-Z]/.test(name)) {
-    const known = Object.keys(named).map((one) => `.${one}`);
+    const known = Object.keys(named).map((key) => `.${key}`);
     throw invalid(`there is no field .${name}`, `use ${known.join(", ")}, or a field of the JSON`);
   }
   const rest = label === undefined ? [] : [label];

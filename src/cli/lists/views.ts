@@ -57,9 +57,9 @@ function hasName(name: string | undefined, typed: string): boolean {
   }
 }
 
-function sandboxState(one: SandboxInfo): string {
-  if (one.unreachable === true) return "UNREACHABLE";
-  return one.asleep_since === undefined ? one.status : "ASLEEP";
+function sandboxState(sandbox: SandboxInfo): string {
+  if (sandbox.unreachable === true) return "UNREACHABLE";
+  return sandbox.asleep_since === undefined ? sandbox.status : "ASLEEP";
 }
 
 /** As a shell reports it. Undefined unless the sandbox has ended with its command. */
@@ -69,9 +69,9 @@ const exitCode = ({ end }: SandboxInfo): number | undefined =>
 const STATES = ["STARTING", "RUNNING", "ASLEEP", "PAUSED", "STOPPED", "DELETED", "UNREACHABLE"];
 const DOCKER_STATES: Readonly<Record<string, string>> = { EXITED: "STOPPED", CREATED: "STARTING" };
 
-function hasState(one: SandboxInfo, typed: string): boolean {
+function hasState(sandbox: SandboxInfo, typed: string): boolean {
   const state = DOCKER_STATES[typed.toUpperCase()] ?? typed.toUpperCase();
-  if (STATES.includes(state)) return [one.status, sandboxState(one)].includes(state);
+  if (STATES.includes(state)) return [sandbox.status, sandboxState(sandbox)].includes(state);
   const hint = `give one of: ${STATES.join(", ").toLowerCase()}`;
   throw new AppError("invalid_request", `--filter status=${typed} is unknown`, { meta: { hint } });
 }
@@ -118,7 +118,7 @@ export async function fetchTemplates(
     ids.length > MAX_SINGLE_READS
       ? await listAll(client, "GET /v1/templates", { query: { kind: "template" } })
       : (await Promise.all(ids.map(read))).flat();
-  return new Map(found.map((one) => [one.template_id, one]));
+  return new Map(found.map((template) => [template.template_id, template]));
 }
 
 export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListView<SandboxInfo> {
@@ -129,45 +129,47 @@ export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListV
     templates.get(getTemplateId(sandbox))?.display_name ?? "";
   const volumeNames = ({ mounts, volumes = [] }: SandboxInfo) =>
     (mounts ?? volumes).map(({ name }) => name);
-  const isOf = (one: SandboxInfo, typed: string): boolean =>
-    templateName(one) === typed ||
-    [one.template_id, getTemplateId(one), one.snapshot_id ?? ""].some((id) => isIdOf(id, typed)) ||
-    [image(one), ...(templates.get(getTemplateId(one))?.image_names ?? [])].some((name) =>
+  const isOf = (sandbox: SandboxInfo, typed: string): boolean =>
+    templateName(sandbox) === typed ||
+    [sandbox.template_id, getTemplateId(sandbox), sandbox.snapshot_id ?? ""].some((id) =>
+      isIdOf(id, typed),
+    ) ||
+    [image(sandbox), ...(templates.get(getTemplateId(sandbox))?.image_names ?? [])].some((name) =>
       isImage(name, typed),
     );
   return {
-    id: (one) => one.sandbox_id,
-    createdAt: (one) => one.created_at,
+    id: (sandbox) => sandbox.sandbox_id,
+    createdAt: (sandbox) => sandbox.created_at,
     fields: {
-      Name: (one) => one.name,
-      Names: (one) => one.name,
-      Template: (one) => templateName(one) || imageTitle(one) || one.template_id,
-      Image: (one) => imageTitle(one),
-      State: (one) => sandboxState(one).toLowerCase(),
-      Status: (one) =>
-        sandboxState(one) + (exitCode(one) === undefined ? "" : ` (${exitCode(one)})`),
+      Name: (sandbox) => sandbox.name,
+      Names: (sandbox) => sandbox.name,
+      Template: (sandbox) => templateName(sandbox) || imageTitle(sandbox) || sandbox.template_id,
+      Image: (sandbox) => imageTitle(sandbox),
+      State: (sandbox) => sandboxState(sandbox).toLowerCase(),
+      Status: (sandbox) =>
+        sandboxState(sandbox) + (exitCode(sandbox) === undefined ? "" : ` (${exitCode(sandbox)})`),
       ExitCode: exitCode,
-      Node: (one) => one.node_id,
-      Owner: (one) => one.project ?? one.started_by,
-      Ports: (one) => (one.status === "RUNNING" ? portsText(one) : ""),
-      Labels: (one) => one.labels,
+      Node: (sandbox) => sandbox.node_id,
+      Owner: (sandbox) => sandbox.project ?? sandbox.started_by,
+      Ports: (sandbox) => (sandbox.status === "RUNNING" ? portsText(sandbox) : ""),
+      Labels: (sandbox) => sandbox.labels,
       Mounts: (sandbox) => volumeNames(sandbox).join(),
       Note: ({ note, end }) => note ?? (end && end.reason !== "exited" ? endText(end) : ""),
       ...DOCKER_FIELDS,
-      "Config.Image": (one) => imageTitle(one),
+      "Config.Image": (sandbox) => imageTitle(sandbox),
     },
     columns: ["ID", "Name", "Template", "Status", "Node", "Owner", "Age", "Ports", "Note"],
     optional: ["Note"],
     filters: {
-      id: (one, typed) => isIdOf(one.sandbox_id, typed),
-      name: (one, typed) => hasName(one.name, typed),
+      id: (sandbox, typed) => isIdOf(sandbox.sandbox_id, typed),
+      name: (sandbox, typed) => hasName(sandbox.name, typed),
       status: hasState,
-      exited: (one, typed) => String(exitCode(one)) === typed,
+      exited: (sandbox, typed) => String(exitCode(sandbox)) === typed,
       label: hasLabel,
       template: isOf,
       ancestor: isOf,
-      node: (one, typed) => one.node_id === typed,
-      owner: (one, typed) => [one.project, one.started_by].includes(typed),
+      node: (sandbox, typed) => sandbox.node_id === typed,
+      owner: (sandbox, typed) => [sandbox.project, sandbox.started_by].includes(typed),
       volume: (sandbox, typed) => volumeNames(sandbox).includes(typed),
     },
   };
@@ -203,21 +205,21 @@ const sizeText = (bytes: number | undefined): string => (bytes ? formatBytes(byt
 
 /** @param isTerminal scripts read the table by the positions of its columns */
 export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
-  id: (one) => one.template_id,
-  createdAt: (one) => one.created_at,
+  id: (template) => template.template_id,
+  createdAt: (template) => template.created_at,
   fields: {
-    Name: (one) => one.display_name,
-    Image: (one) =>
-      hasLostTag(one) && !one.image_names?.length
-        ? `${withoutTag(one.image_info)}:<none>`
-        : toImageTitle(one),
-    Status: (one) => one.status,
-    Size: (one) => sizeText(one.artifact_disk_bytes ?? one.artifact_data_bytes),
-    ImageState: (one) => one.image_state,
+    Name: (template) => template.display_name,
+    Image: (template) =>
+      hasLostTag(template) && !template.image_names?.length
+        ? `${withoutTag(template.image_info)}:<none>`
+        : toImageTitle(template),
+    Status: (template) => template.status,
+    Size: (template) => sizeText(template.artifact_disk_bytes ?? template.artifact_data_bytes),
+    ImageState: (template) => template.image_state,
     OwnSize: ({ artifact_own_bytes: bytes }) => (bytes === undefined ? "" : formatBytes(bytes)),
-    Shared: (one) => (one.shared === true ? "yes" : ""),
+    Shared: (template) => (template.shared === true ? "yes" : ""),
     Owner: ownerText,
-    Labels: (one) => one.labels,
+    Labels: (template) => template.labels,
   },
   columns: [
     "ID",
@@ -232,8 +234,8 @@ export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
   ],
   optional: ["OwnSize", "ImageState", "Shared"],
   filters: {
-    id: (one, typed) => isIdOf(one.template_id, typed),
-    name: (one, typed) => hasName(one.display_name, typed),
+    id: (template, typed) => isIdOf(template.template_id, typed),
+    name: (template, typed) => hasName(template.display_name, typed),
     reference: hasReference,
     status: hasStatus,
     label: hasLabel,
@@ -242,42 +244,42 @@ export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
 });
 
 export const SNAPSHOT_VIEW: ListView<SnapshotInfo> = {
-  id: (one) => one.snapshot_id,
-  createdAt: (one) => one.created_at,
+  id: (snapshot) => snapshot.snapshot_id,
+  createdAt: (snapshot) => snapshot.created_at,
   fields: {
-    Name: (one) => one.display_name,
-    Status: (one) => one.status,
-    Sandbox: (one) => one.origin_sandbox_id,
-    Node: (one) => one.origin_node_id,
-    Size: (one) => formatBytes(one.rootfs_size_bytes_at_snapshot),
+    Name: (snapshot) => snapshot.display_name,
+    Status: (snapshot) => snapshot.status,
+    Sandbox: (snapshot) => snapshot.origin_sandbox_id,
+    Node: (snapshot) => snapshot.origin_node_id,
+    Size: (snapshot) => formatBytes(snapshot.rootfs_size_bytes_at_snapshot),
     Owner: ownerText,
   },
   columns: ["ID", "Name", "Status", "Sandbox", "Node", "Size", "Owner", "Age"],
   filters: {
-    id: (one, typed) => isIdOf(one.snapshot_id, typed),
-    name: (one, typed) => one.display_name.includes(typed),
+    id: (snapshot, typed) => isIdOf(snapshot.snapshot_id, typed),
+    name: (snapshot, typed) => snapshot.display_name.includes(typed),
     status: hasStatus,
-    node: (one, typed) => one.origin_node_id === typed,
+    node: (snapshot, typed) => snapshot.origin_node_id === typed,
     owner: hasOwner,
   },
 };
 
 export const VOLUME_VIEW: ListView<VolumeInfo> = {
-  id: (one) => qualifiedName(one.project, one.name),
-  createdAt: (one) => one.created_at,
+  id: (volume) => qualifiedName(volume.project, volume.name),
+  createdAt: (volume) => volume.created_at,
   fields: {
-    Name: (one) => qualifiedName(one.project, one.name),
-    Node: (one) => one.node_id,
-    Size: (one) => formatBytes(one.size_bytes),
+    Name: (volume) => qualifiedName(volume.project, volume.name),
+    Node: (volume) => volume.node_id,
+    Size: (volume) => formatBytes(volume.size_bytes),
     Used: usedText,
     UsedBy: usersText,
-    Owner: (one) => one.project ?? one.created_by,
+    Owner: (volume) => volume.project ?? volume.created_by,
   },
   columns: ["Name", "Node", "Size", "Used", "UsedBy", "Owner", "Age"],
   filters: {
-    name: (one, typed) => hasName(one.name, typed),
-    node: (one, typed) => one.node_id === typed,
-    owner: (one, typed) => [one.project, one.created_by].includes(typed),
+    name: (volume, typed) => hasName(volume.name, typed),
+    node: (volume, typed) => volume.node_id === typed,
+    owner: (volume, typed) => [volume.project, volume.created_by].includes(typed),
     // A node that does not respond may have users that are not known here.
     dangling: ({ used_by, needed_by = [], unreachable, use_unknown_on }, typed) =>
       String(used_by.length + needed_by.length === 0 && !unreachable && !use_unknown_on) === typed,
@@ -285,48 +287,48 @@ export const VOLUME_VIEW: ListView<VolumeInfo> = {
 };
 
 export const JOB_VIEW: ListView<JobInfo> = {
-  id: (one) => one.job_id,
-  createdAt: (one) => one.created_at,
+  id: (job) => job.job_id,
+  createdAt: (job) => job.created_at,
   fields: {
-    Operation: (one) => one.operation,
-    Template: (one) => one.template_id,
-    Status: (one) => one.status,
-    Phase: (one) => one.phase,
-    Progress: (one) => `${Math.floor(reachedPercent(one))}%`,
+    Operation: (job) => job.operation,
+    Template: (job) => job.template_id,
+    Status: (job) => job.status,
+    Phase: (job) => job.phase,
+    Progress: (job) => `${Math.floor(reachedPercent(job))}%`,
     Owner: ownerText,
-    Error: (one) => one.error_message,
+    Error: (job) => job.error_message,
   },
   columns: ["ID", "Operation", "Template", "Status", "Phase", "Progress", "Owner", "Age", "Error"],
   optional: ["Error"],
   filters: {
     status: hasStatus,
-    operation: (one, typed) => one.operation === typed.toUpperCase(),
-    template: (one, typed) => isIdOf(one.template_id, typed),
+    operation: (job, typed) => job.operation === typed.toUpperCase(),
+    template: (job, typed) => isIdOf(job.template_id, typed),
     owner: hasOwner,
   },
 };
 
 export const NETWORK_VIEW: ListView<NetworkRecord> = {
-  id: (one) => qualifiedName(one.project, one.name),
-  createdAt: (one) => one.created_at,
+  id: (network) => qualifiedName(network.project, network.name),
+  createdAt: (network) => network.created_at,
   fields: {
-    Name: (one) => qualifiedName(one.project, one.name),
-    Subnet: (one) => one.subnet,
-    Internal: (one) => String(one.internal),
-    Sandboxes: (one) => String(one.members.length),
+    Name: (network) => qualifiedName(network.project, network.name),
+    Subnet: (network) => network.subnet,
+    Internal: (network) => String(network.internal),
+    Sandboxes: (network) => String(network.members.length),
   },
   columns: ["Name", "Subnet", "Internal", "Sandboxes", "Age"],
-  filters: { name: (one, typed) => hasName(one.name, typed) },
+  filters: { name: (network, typed) => hasName(network.name, typed) },
 };
 
 export const SECRET_VIEW: ListView<SecretInfo> = {
-  id: (one) => qualifiedName(one.project, one.name),
-  createdAt: (one) => one.created_at,
+  id: (secret) => qualifiedName(secret.project, secret.name),
+  createdAt: (secret) => secret.created_at,
   fields: {
-    Name: (one) => qualifiedName(one.project, one.name),
-    Hosts: (one) => one.hosts.join(),
-    Version: (one) => String(one.version),
+    Name: (secret) => qualifiedName(secret.project, secret.name),
+    Hosts: (secret) => secret.hosts.join(),
+    Version: (secret) => String(secret.version),
   },
   columns: ["Name", "Hosts", "Version", "Age"],
-  filters: { name: (one, typed) => hasName(one.name, typed) },
+  filters: { name: (secret, typed) => hasName(secret.name, typed) },
 };

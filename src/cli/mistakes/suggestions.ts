@@ -24,7 +24,9 @@ function findNoun(program: Command, word = ""): Command | undefined {
 /** Selects the commands with this name, or else those with its first synonym that any has. */
 function selectByVerb(commands: readonly Command[], verb: string): Command[] {
   const verbs = [verb, ...(SYNONYMS.find((row) => row.includes(verb)) ?? [])];
-  const matches = verbs.map((name) => commands.filter((one) => listNames(one).includes(name)));
+  const matches = verbs.map((name) =>
+    commands.filter((command) => listNames(command).includes(name)),
+  );
   return matches.find((found) => found.length > 0) ?? [];
 }
 
@@ -36,8 +38,8 @@ const listSubjects = (program: Command, command: Command): Command[] =>
 
 function toAdvice(found: readonly Command[]): Advice | undefined {
   const commands = found.map((command) => {
-    const words = command.registeredArguments.map((one) =>
-      one.required ? one.name() : `[${one.name()}]`,
+    const words = command.registeredArguments.map((argument) =>
+      argument.required ? argument.name() : `[${argument.name()}]`,
     );
     return `${commandPath(command)} ${words.join(" ").toUpperCase()}`.trim();
   });
@@ -47,11 +49,11 @@ function toAdvice(found: readonly Command[]): Advice | undefined {
 /** Never suggests a command for another kind of object: `job rm` must not lead to `rm`. */
 function suggestForNoun(program: Command, noun: Command, verb: string): Advice | undefined {
   const all = listBelow(program);
-  const related = all.filter((one) => listSubjects(program, one).includes(noun));
-  const named = all.filter((one) => listNames(one).includes(verb));
+  const related = all.filter((command) => listSubjects(program, command).includes(noun));
+  const named = all.filter((command) => listNames(command).includes(verb));
   // A verb that only one command has, such as `join`, may be meant under any noun.
-  const isGeneral = (one: Command) =>
-    !listSubjects(program, one).some((subject) => ["sandbox", "tpl"].includes(subject.name()));
+  const isGeneral = (command: Command) =>
+    !listSubjects(program, command).some((subject) => ["sandbox", "tpl"].includes(subject.name()));
   return (
     KNOWN_COMMANDS.get(`${commandPath(noun)} ${verb}`) ??
     toAdvice(selectByVerb(listChildren(noun), verb)) ??

@@ -34,23 +34,23 @@ Examples:
 
 const nameLine = ({ project, name }: NetworkRecord): string => `${qualifiedName(project, name)}\n`;
 
-const networkText = (one: NetworkRecord): string =>
+const networkText = (network: NetworkRecord): string =>
   lines([
-    ["name", one.name],
-    ["project", one.project],
-    ["subnet", one.subnet],
-    ["ip_range", one.ip_range],
-    ["gateway", one.gateway],
-    ["reserved", one.reserved && Object.values(one.reserved).join(", ")],
-    ["mtu", one.mtu],
-    ["internal", one.internal],
-    ["forked_from", one.forked_from],
-    ["not_copied", one.not_copied?.join(", ")],
-    ["created_at", one.created_at],
+    ["name", network.name],
+    ["project", network.project],
+    ["subnet", network.subnet],
+    ["ip_range", network.ip_range],
+    ["gateway", network.gateway],
+    ["reserved", network.reserved && Object.values(network.reserved).join(", ")],
+    ["mtu", network.mtu],
+    ["internal", network.internal],
+    ["forked_from", network.forked_from],
+    ["not_copied", network.not_copied?.join(", ")],
+    ["created_at", network.created_at],
   ]) +
   table(
     ["SANDBOX_ID", "NODE_ID", "ADDRESS", "NAMES"],
-    one.members.map(({ sandbox_id, node_id, address, name, hostname, aliases }) => [
+    network.members.map(({ sandbox_id, node_id, address, name, hostname, aliases }) => [
       sandbox_id,
       node_id,
       address,
@@ -61,12 +61,12 @@ const networkText = (one: NetworkRecord): string =>
 const networkTable = (items: readonly NetworkRecord[]): string =>
   table(
     ["NAME", "SUBNET", "INTERNAL", "SANDBOXES", "CREATED_AT"],
-    items.map((one) => [
-      qualifiedName(one.project, one.name),
-      one.subnet,
-      String(one.internal),
-      String(one.members.length),
-      one.created_at,
+    items.map((network) => [
+      qualifiedName(network.project, network.name),
+      network.subnet,
+      String(network.internal),
+      String(network.members.length),
+      network.created_at,
     ]),
   );
 
@@ -95,7 +95,7 @@ export function registerNetworks(program: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const { internal, subnet, ipRange: ip_range, gateway, mtu } = flags;
         const reserved =
-          flags.reserve && Object.fromEntries(flags.reserve.map((one) => [one, one]));
+          flags.reserve && Object.fromEntries(flags.reserve.map((address) => [address, address]));
         const body = { name, internal, subnet, ip_range, gateway, reserved, mtu };
         io.out((flags.json ? json : nameLine)(await client.call("POST /v1/networks", { body })));
       }),

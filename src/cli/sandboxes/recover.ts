@@ -17,14 +17,14 @@ export function registerRecover(group: Command, context: CliContext): void {
     .action(async (id: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const body = { accept_data_loss: flags.acceptDataLoss };
-        const one = await client.call("POST /v1/sandboxes/{id}/recover", {
+        const sandbox = await client.call("POST /v1/sandboxes/{id}/recover", {
           params: { id },
           body,
           silenceMs: 0,
         });
-        const age = durationText(one.checkpoint_age_s);
-        const text = `${id} is on ${one.node_id}, as of its checkpoint of ${age} ago, and does not run yet\n`;
-        context.io.out(flags.json ? json(one) : text);
+        const age = durationText(sandbox.checkpoint_age_s);
+        const text = `${id} is on ${sandbox.node_id}, as of its checkpoint of ${age} ago, and does not run yet\n`;
+        context.io.out(flags.json ? json(sandbox) : text);
       }),
     );
 }

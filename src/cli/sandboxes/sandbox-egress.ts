@@ -94,20 +94,20 @@ const requestTable = (items: readonly LoggedRequest[]): string =>
       ...["TIME", "METHOD", "HOST", "PATH", "STATUS", "SENT", "RECEIVED", "RULE", "SECRETS"],
       ...["ERROR", "CHANGED", "RULE_TEXT"],
     ],
-    items.map((one) =>
+    items.map((request) =>
       [
-        one.time,
-        one.method,
-        one.host,
-        one.path,
-        one.status,
-        one.sent_bytes,
-        one.received_bytes,
-        one.rule ?? "",
-        one.secrets.join(),
-        one.error ?? "",
-        one.response_changes?.join() ?? "",
-        one.rule_text ?? "",
+        request.time,
+        request.method,
+        request.host,
+        request.path,
+        request.status,
+        request.sent_bytes,
+        request.received_bytes,
+        request.rule ?? "",
+        request.secrets.join(),
+        request.error ?? "",
+        request.response_changes?.join() ?? "",
+        request.rule_text ?? "",
       ].map(String),
     ),
   );
@@ -153,8 +153,12 @@ async function showEgress(
     io.err(
       "warning: no rule denies, and a request without a match is allowed; 'deny *' closes the rest\n",
     );
-  const one = changed ?? (await client.call("GET /v1/sandboxes/{id}", { params: { id } }));
-  io.out(flags.json ? json(one) : lines([["sandbox_id", one.sandbox_id], ...egressRows(one)]));
+  const sandbox = changed ?? (await client.call("GET /v1/sandboxes/{id}", { params: { id } }));
+  io.out(
+    flags.json
+      ? json(sandbox)
+      : lines([["sandbox_id", sandbox.sandbox_id], ...egressRows(sandbox)]),
+  );
 }
 
 const formatRule = ({ rule, rule_text }: RequestDecision): string =>
@@ -179,9 +183,9 @@ async function showCheck(
     params: { id },
     query: { method, url },
   });
-  const secrets = check.secrets.map((one): [string, string] => [
+  const secrets = check.secrets.map((secret): [string, string] => [
     "secret",
-    one.allowed ? `${one.name} allowed` : `${one.name} denied by ${formatRule(one)}`,
+    secret.allowed ? `${secret.name} allowed` : `${secret.name} denied by ${formatRule(secret)}`,
   ]);
   io.out(
     isJson

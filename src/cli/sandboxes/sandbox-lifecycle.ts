@@ -85,10 +85,10 @@ export const lifecycleFields = ({
 export const timeoutAfterResume = ({ status, timeout_s }: SandboxInfo): string | undefined =>
   status === "PAUSED" && timeout_s !== undefined ? `${timeout_s} s after it is resumed` : undefined;
 
-function timeoutText(one: SandboxInfo): string {
-  const pauses = one.on_timeout === "pause";
-  if (one.end_at !== undefined) return `${pauses ? "is paused" : "ends"} at ${one.end_at}`;
-  const later = timeoutAfterResume(one);
+function timeoutText(sandbox: SandboxInfo): string {
+  const pauses = sandbox.on_timeout === "pause";
+  if (sandbox.end_at !== undefined) return `${pauses ? "is paused" : "ends"} at ${sandbox.end_at}`;
+  const later = timeoutAfterResume(sandbox);
   if (later === undefined) return "has no end";
   return `is paused, and ${pauses ? "is paused again" : "ends"} ${later}`;
 }
@@ -106,11 +106,11 @@ export function registerLifecycle(group: Command, context: CliContext): void {
     )
     .action(async (id: string, timeout_s: number | null, _flags: unknown, command: Command) => {
       await context.withClient(command, async (client) => {
-        const one = await client.call("PUT /v1/sandboxes/{id}/timeout", {
+        const sandbox = await client.call("PUT /v1/sandboxes/{id}/timeout", {
           params: { id },
           body: { timeout_s },
         });
-        io.out(`${id} ${timeoutText(one)}\n`);
+        io.out(`${id} ${timeoutText(sandbox)}\n`);
       });
     });
   registerPause(group, context);
@@ -168,8 +168,8 @@ export function registerResume(group: Command, context: CliContext): void {
       ) =>
         context.withClient(command, async (client) => {
           for (const id of ids) {
-            const one = await changeSandbox(client, id, "resume", { timeout_s: timeout, boot });
-            const recovery = recoveryText(one);
+            const sandbox = await changeSandbox(client, id, "resume", { timeout_s: timeout, boot });
+            const recovery = recoveryText(sandbox);
             io.out(`sandbox resumed: ${id}${recovery === undefined ? "" : ` (${recovery})`}\n`);
           }
         }),

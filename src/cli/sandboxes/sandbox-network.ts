@@ -47,10 +47,10 @@ export function registerNetwork(group: Command, context: CliContext): void {
     .action(async (id: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const body = toNetworkChange(flags);
-        const one = await (body === undefined
+        const sandbox = await (body === undefined
           ? client.call("GET /v1/sandboxes/{id}", { params: { id } })
           : client.call("PUT /v1/sandboxes/{id}/network", { params: { id }, body }));
-        context.io.out(flags.json === true ? json(one) : networkText(one));
+        context.io.out(flags.json === true ? json(sandbox) : networkText(sandbox));
       }),
     );
 }
@@ -107,11 +107,11 @@ export const networkRows = ({
   ["warning", warning],
 ];
 
-const networkText = (one: SandboxInfo): string => {
-  const rows = networkRows(one);
+const networkText = (sandbox: SandboxInfo): string => {
+  const rows = networkRows(sandbox);
   const hasRules = rows.some(([, value]) => value !== undefined && value !== "");
   return lines([
-    ["sandbox_id", one.sandbox_id],
+    ["sandbox_id", sandbox.sandbox_id],
     ...(hasRules ? rows : [["rules", "none"] as const]),
   ]);
 };

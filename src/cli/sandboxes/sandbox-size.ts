@@ -53,9 +53,9 @@ const formatSize = (cpus: number | undefined, mib: number | undefined): string |
   cpus === undefined || mib === undefined ? undefined : `${cpus} CPU, ${formatMebibytes(mib)}`;
 
 /** Rows of `sandbox info`. */
-export function sizeRows(one: SandboxInfo) {
-  const size = formatSize(one.cpu_count, one.memory_mib);
-  const max = formatSize(one.max_cpu_count, one.max_memory_mib);
+export function sizeRows(sandbox: SandboxInfo) {
+  const size = formatSize(sandbox.cpu_count, sandbox.memory_mib);
+  const max = formatSize(sandbox.max_cpu_count, sandbox.max_memory_mib);
   return [
     ["size", size],
     ["max_size", max === size ? undefined : max],
@@ -73,13 +73,13 @@ export function registerResize(group: Command, context: CliContext): void {
         throw new AppError("invalid_request", "give --cpus, --memory or both");
       }
       await context.withClient(command, async (client) => {
-        const one = await client.call("POST /v1/sandboxes/{id}/resize", {
+        const sandbox = await client.call("POST /v1/sandboxes/{id}/resize", {
           params: { id },
           body: toSizeFields(flags),
           silenceMs: 0,
         });
-        const text = `${id} has ${formatSize(one.cpu_count, one.memory_mib) ?? ""}\n`;
-        context.io.out(flags.json === true ? json(one) : text);
+        const text = `${id} has ${formatSize(sandbox.cpu_count, sandbox.memory_mib) ?? ""}\n`;
+        context.io.out(flags.json === true ? json(sandbox) : text);
       });
     });
 }

@@ -33,12 +33,12 @@ const size = (bytes: number | undefined): string => (bytes === undefined ? "" : 
 const share = (used: number | undefined, total: number | undefined): string =>
   used === undefined ? "" : `${size(used)} / ${size(total)}`;
 
-const statsRow = (one: SandboxStats): string[] => [
-  one.sandbox_id,
-  one.cpu_used_pct === undefined ? "" : `${one.cpu_used_pct} %`,
-  share(one.memory_used_bytes, one.memory_total_bytes),
-  size(one.memory_host_bytes),
-  share(one.disk_used_bytes, one.disk_total_bytes),
-  size(one.network_received_bytes),
-  size(one.network_sent_bytes),
+const statsRow = (stats: SandboxStats): string[] => [
+  stats.sandbox_id,
+  stats.cpu_used_pct === undefined ? "" : `${stats.cpu_used_pct} %`,
+  share(stats.memory_used_bytes, stats.memory_total_bytes),
+  size(stats.memory_host_bytes),
+  share(stats.disk_used_bytes, stats.disk_total_bytes),
+  size(stats.network_received_bytes),
+  size(stats.network_sent_bytes),
 ];

@@ -128,13 +128,13 @@ export function registerDockerRemove(program: Command, context: CliContext): voi
       ) =>
         forEachSandbox(context, command, ids, async (client, id) => {
           // Users of docker clean up with `rm $(ps -aq)`, and rely on this.
-          const one = force
+          const sandbox = force
             ? undefined
             : await client.call("GET /v1/sandboxes/{id}", { params: { id } });
-          if (one !== undefined && one.status !== "STOPPED") {
+          if (sandbox !== undefined && sandbox.status !== "STOPPED") {
             throw new AppError(
               "wrong_status",
-              `sandbox ${id} is ${one.status}: add -f to delete it`,
+              `sandbox ${id} is ${sandbox.status}: add -f to delete it`,
             );
           }
           await deleteContainer(client, id, { force, volumes });

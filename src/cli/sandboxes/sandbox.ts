@@ -113,8 +113,8 @@ export function registerSandbox(program: Command, context: CliContext): void {
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const query = { all: true };
-        const one = await client.call("GET /v1/sandboxes/{id}", { params: { id }, query });
-        context.io.out(flags.json === true ? json(one) : sandboxText(one));
+        const sandbox = await client.call("GET /v1/sandboxes/{id}", { params: { id }, query });
+        context.io.out(flags.json === true ? json(sandbox) : sandboxText(sandbox));
       }),
     );
   group
@@ -336,43 +336,54 @@ export function registerRun(
     );
 }
 
-const sandboxText = (one: SandboxInfo): string =>
+const sandboxText = (sandbox: SandboxInfo): string =>
   lines([
-    ["sandbox_id", one.sandbox_id],
-    ["name", one.name],
-    ["project", one.project],
-    ["template_id", one.template_id],
-    ["node_id", one.node_id],
-    ["status", one.status],
-    ["note", one.note],
-    ["pause_reason", one.pause_reason],
-    ["end", one.end && `${endText(one.end)}, at ${one.end.at}`],
-    ["end_at", one.end_at],
-    ["timeout", timeoutAfterResume(one)],
-    ["idle_timeout", one.idle_timeout_s === undefined ? undefined : `${one.idle_timeout_s} s`],
-    ["idle_end_at", one.idle_end_at],
-    ["delete_when", one.delete_when],
-    ["delete_after", one.delete_after_s === undefined ? undefined : `${one.delete_after_s} s`],
-    ["restart", restartText(one)],
-    ["restart_error", one.restart_error],
-    ["started_by", one.started_by],
-    ["paused_until", one.paused_until],
-    ...sleepLines(one),
-    ...durableLines(one),
-    ["asleep_since", one.asleep_since],
-    ["pid", one.pid],
-    ["trace_id", one.trace_id],
-    ["ports", portsText(one)],
-    ["public_ports", one.public_ports],
-    ["hide_localhost", one.hide_localhost],
-    ["volumes", mountsText(one.volumes)],
-    ["mounts", mountsText(one.mounts, "share")],
-    ...sizeRows(one),
-    ["limits", formatLimits(one.limits) || undefined],
-    ["requested_limits", one.requested_limits && (formatLimits(one.requested_limits) || "none")],
-    ...networkRows(one),
-    ...egressRows(one),
-    ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),
+    ["sandbox_id", sandbox.sandbox_id],
+    ["name", sandbox.name],
+    ["project", sandbox.project],
+    ["template_id", sandbox.template_id],
+    ["node_id", sandbox.node_id],
+    ["status", sandbox.status],
+    ["note", sandbox.note],
+    ["pause_reason", sandbox.pause_reason],
+    ["end", sandbox.end && `${endText(sandbox.end)}, at ${sandbox.end.at}`],
+    ["end_at", sandbox.end_at],
+    ["timeout", timeoutAfterResume(sandbox)],
+    [
+      "idle_timeout",
+      sandbox.idle_timeout_s === undefined ? undefined : `${sandbox.idle_timeout_s} s`,
+    ],
+    ["idle_end_at", sandbox.idle_end_at],
+    ["delete_when", sandbox.delete_when],
+    [
+      "delete_after",
+      sandbox.delete_after_s === undefined ? undefined : `${sandbox.delete_after_s} s`,
+    ],
+    ["restart", restartText(sandbox)],
+    ["restart_error", sandbox.restart_error],
+    ["started_by", sandbox.started_by],
+    ["paused_until", sandbox.paused_until],
+    ...sleepLines(sandbox),
+    ...durableLines(sandbox),
+    ["asleep_since", sandbox.asleep_since],
+    ["pid", sandbox.pid],
+    ["trace_id", sandbox.trace_id],
+    ["ports", portsText(sandbox)],
+    ["public_ports", sandbox.public_ports],
+    ["hide_localhost", sandbox.hide_localhost],
+    ["volumes", mountsText(sandbox.volumes)],
+    ["mounts", mountsText(sandbox.mounts, "share")],
+    ...sizeRows(sandbox),
+    ["limits", formatLimits(sandbox.limits) || undefined],
+    [
+      "requested_limits",
+      sandbox.requested_limits && (formatLimits(sandbox.requested_limits) || "none"),
+    ],
+    ...networkRows(sandbox),
+    ...egressRows(sandbox),
+    ...Object.entries(sandbox.timings).map(
+      ([step, ms]) => [step, Math.round(ms * 10) / 10] as const,
+    ),
   ]);
 
 const sandboxNote = ({
@@ -390,7 +401,7 @@ const sandboxNote = ({
 /** The table has columns of names and notes only when a sandbox has one. */
 function sandboxTable(items: readonly SandboxInfo[]): string {
   const hasNames = items.some(({ name }) => name !== undefined);
-  const hasNotes = items.some((one) => sandboxNote(one) !== undefined);
+  const hasNotes = items.some((sandbox) => sandboxNote(sandbox) !== undefined);
   return tableWithProjects(
     [
       ...[
@@ -405,16 +416,16 @@ function sandboxTable(items: readonly SandboxInfo[]): string {
       ],
       ...(hasNotes ? ["NOTE"] : []),
     ],
-    items.map((one) => [
-      one.sandbox_id,
-      ...(hasNames ? [one.name ?? ""] : []),
-      one.template_id,
-      one.unreachable === true ? "UNREACHABLE" : one.status,
-      one.node_id,
-      portsText(one),
-      one.created_at,
-      one.started_by ?? "",
-      ...(hasNotes ? [sandboxNote(one) ?? ""] : []),
+    items.map((sandbox) => [
+      sandbox.sandbox_id,
+      ...(hasNames ? [sandbox.name ?? ""] : []),
+      sandbox.template_id,
+      sandbox.unreachable === true ? "UNREACHABLE" : sandbox.status,
+      sandbox.node_id,
+      portsText(sandbox),
+      sandbox.created_at,
+      sandbox.started_by ?? "",
+      ...(hasNotes ? [sandboxNote(sandbox) ?? ""] : []),
     ]),
     items,
   );

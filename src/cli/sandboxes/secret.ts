@@ -114,11 +114,11 @@ const secretText = (secret: SecretInfo, { items }: SecretUsers): string =>
 const secretTable = (items: readonly SecretInfo[]): string =>
   table(
     ["NAME", "HOSTS", "VERSION", "UPDATED_AT"],
-    items.map((one) => [
-      qualifiedName(one.project, one.name),
-      one.hosts.join(),
-      String(one.version),
-      one.updated_at,
+    items.map((secret) => [
+      qualifiedName(secret.project, secret.name),
+      secret.hosts.join(),
+      String(secret.version),
+      secret.updated_at,
     ]),
   );
 

@@ -46,26 +46,26 @@ const needsText = ({ needed_by = [] }: VolumeInfo): string | undefined =>
     ? undefined
     : needed_by
         .map(
-          (one) =>
-            `${one.name ?? one.sandbox_id} (${one.unreachable ? "UNREACHABLE" : one.status} on ${one.node_id})`,
+          (need) =>
+            `${need.name ?? need.sandbox_id} (${need.unreachable ? "UNREACHABLE" : need.status} on ${need.node_id})`,
         )
         .join(", ");
 
-const volumeText = (one: VolumeInfo): string =>
+const volumeText = (volume: VolumeInfo): string =>
   lines([
-    ["name", one.name],
-    ["project", one.project],
-    ["node_id", one.node_id],
-    ["size", formatBytes(one.size_bytes)],
-    ["used", usedText(one)],
-    ["used_by", usersText(one)],
-    ["needed_by", needsText(one)],
-    ["use_unknown_on", one.use_unknown_on?.join(", ")],
-    ["copies", one.copies],
-    ["checkpoint", checkpointText(one)],
-    ["snapshots", one.snapshots?.map(({ name }) => name).join(", ")],
-    ["created_at", one.created_at],
-    ["created_by", one.created_by],
+    ["name", volume.name],
+    ["project", volume.project],
+    ["node_id", volume.node_id],
+    ["size", formatBytes(volume.size_bytes)],
+    ["used", usedText(volume)],
+    ["used_by", usersText(volume)],
+    ["needed_by", needsText(volume)],
+    ["use_unknown_on", volume.use_unknown_on?.join(", ")],
+    ["copies", volume.copies],
+    ["checkpoint", checkpointText(volume)],
+    ["snapshots", volume.snapshots?.map(({ name }) => name).join(", ")],
+    ["created_at", volume.created_at],
+    ["created_by", volume.created_by],
   ]);
 
 export function registerVolume(program: Command, context: CliContext): void {
@@ -123,8 +123,8 @@ export function registerVolume(program: Command, context: CliContext): void {
     .argument("<name>")
     .action(async (name: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const one = await client.call("GET /v1/volumes/{name}", { params: { name } });
-        io.out(flags.json === true ? json(one) : volumeText(one));
+        const volume = await client.call("GET /v1/volumes/{name}", { params: { name } });
+        io.out(flags.json === true ? json(volume) : volumeText(volume));
       }),
     );
   group
@@ -201,13 +201,13 @@ function registerCopies(group: Command, context: CliContext): void {
 const volumeTable = (items: readonly VolumeInfo[]): string =>
   table(
     ["NAME", "NODE_ID", "SIZE", "USED", "USED_BY", "CREATED_AT"],
-    items.map((one) => [
+    items.map((volume) => [
       ...[
-        qualifiedName(one.project, one.name),
-        one.node_id,
-        formatBytes(one.size_bytes),
-        usedText(one),
+        qualifiedName(volume.project, volume.name),
+        volume.node_id,
+        formatBytes(volume.size_bytes),
+        usedText(volume),
       ],
-      ...[usersText(one), one.created_at],
+      ...[usersText(volume), volume.created_at],
     ]),
   );

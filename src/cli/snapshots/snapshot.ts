@@ -230,51 +230,57 @@ const holderLines = ({ nodes = [], skipped = [] }: Holders) => [
   ...skipped.map(({ reason }) => ["skipped", reason] as const),
 ];
 
-const operationText = (one: SnapshotOperation): string =>
+const operationText = (operation: SnapshotOperation): string =>
   lines([
-    ["snapshot_id", one.snapshot_id],
-    ["sandbox_id", one.sandbox_id],
-    ["operation", one.operation],
-    ["status", one.status],
-    ["operation_id", one.operation_id],
-    ...holderLines(one),
+    ["snapshot_id", operation.snapshot_id],
+    ["sandbox_id", operation.sandbox_id],
+    ["operation", operation.operation],
+    ["status", operation.status],
+    ["operation_id", operation.operation_id],
+    ...holderLines(operation),
   ]);
 
-const snapshotText = (one: SnapshotInfo): string =>
+const snapshotText = (snapshot: SnapshotInfo): string =>
   lines([
-    ["snapshot_id", one.snapshot_id],
-    ["display_name", one.display_name],
-    ["protected", one.protected ? "yes" : ""],
-    ["status", one.status],
-    ["last_error", one.last_error],
-    ["origin_sandbox_id", one.origin_sandbox_id],
-    ["origin_node_id", one.origin_node_id],
-    ["parent_id", one.parent_id],
-    ["size_bytes", one.rootfs_size_bytes_at_snapshot],
-    ["on_disk", formatBytes(one.rootfs_size_bytes_at_snapshot)],
-    ["runtime_refs", `${one.runtime_ref_count} ${one.runtime_ref_sandboxes.join(", ")}`.trim()],
-    ["copies", one.copies],
-    ["expire_after", one.expire_after_s === undefined ? undefined : `${one.expire_after_s} s`],
-    ["replicas", one.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
-    ["created_at", one.created_at],
-    ["updated_at", one.updated_at],
-    ...(one.create_request === undefined
+    ["snapshot_id", snapshot.snapshot_id],
+    ["display_name", snapshot.display_name],
+    ["protected", snapshot.protected ? "yes" : ""],
+    ["status", snapshot.status],
+    ["last_error", snapshot.last_error],
+    ["origin_sandbox_id", snapshot.origin_sandbox_id],
+    ["origin_node_id", snapshot.origin_node_id],
+    ["parent_id", snapshot.parent_id],
+    ["size_bytes", snapshot.rootfs_size_bytes_at_snapshot],
+    ["on_disk", formatBytes(snapshot.rootfs_size_bytes_at_snapshot)],
+    [
+      "runtime_refs",
+      `${snapshot.runtime_ref_count} ${snapshot.runtime_ref_sandboxes.join(", ")}`.trim(),
+    ],
+    ["copies", snapshot.copies],
+    [
+      "expire_after",
+      snapshot.expire_after_s === undefined ? undefined : `${snapshot.expire_after_s} s`,
+    ],
+    ["replicas", snapshot.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
+    ["created_at", snapshot.created_at],
+    ["updated_at", snapshot.updated_at],
+    ...(snapshot.create_request === undefined
       ? []
-      : [["create_request", JSON.stringify(one.create_request)] as const]),
+      : [["create_request", JSON.stringify(snapshot.create_request)] as const]),
   ]);
 
 const snapshotTable = (page: Page<SnapshotInfo>): string =>
   tableWithProjects(
     ["SNAPSHOT_ID", "NAME", "STATUS", "SANDBOX_ID", "NODE_ID", "REFS", "CREATED_AT", "ON_DISK"],
-    page.items.map((one) => [
-      one.snapshot_id,
-      one.display_name,
-      one.status,
-      one.origin_sandbox_id,
-      one.origin_node_id,
-      String(one.runtime_ref_count),
-      one.created_at,
-      formatBytes(one.rootfs_size_bytes_at_snapshot),
+    page.items.map((snapshot) => [
+      snapshot.snapshot_id,
+      snapshot.display_name,
+      snapshot.status,
+      snapshot.origin_sandbox_id,
+      snapshot.origin_node_id,
+      String(snapshot.runtime_ref_count),
+      snapshot.created_at,
+      formatBytes(snapshot.rootfs_size_bytes_at_snapshot),
     ]),
     page.items,
   ) + (page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`);
@@ -282,11 +288,11 @@ const snapshotTable = (page: Page<SnapshotInfo>): string =>
 const treeText = (entries: readonly LineageEntry[]): string =>
   table(
     ["ID", "NAME", "STATUS", "SANDBOX_ID", "CREATED_AT"],
-    entries.map((one) => [
-      `${"  ".repeat(one.depth)}${one.id}`,
-      one.display_name,
-      one.kind === "gone" ? "deleted" : one.status,
-      one.origin_sandbox_id,
-      one.created_at,
+    entries.map((lineageEntry) => [
+      `${"  ".repeat(lineageEntry.depth)}${lineageEntry.id}`,
+      lineageEntry.display_name,
+      lineageEntry.kind === "gone" ? "deleted" : lineageEntry.status,
+      lineageEntry.origin_sandbox_id,
+      lineageEntry.created_at,
     ]),
   );

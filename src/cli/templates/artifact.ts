@@ -34,8 +34,8 @@ export function registerArtifact(program: Command, context: CliContext): void {
     .argument("<artifact>", "artifact id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const one = await client.call("GET /v1/artifacts/{id}", { params: { id } });
-        io.out(flags.json === true ? json(one) : artifactText(one));
+        const artifact = await client.call("GET /v1/artifacts/{id}", { params: { id } });
+        io.out(flags.json === true ? json(artifact) : artifactText(artifact));
       }),
     );
   withJson(group.command("packages"))
@@ -56,48 +56,48 @@ export function registerArtifact(program: Command, context: CliContext): void {
 const artifactTable = (items: readonly ArtifactInfo[]): string =>
   table(
     ["ARTIFACT_ID", "STATUS", "SIZE", "DIGEST", "IMAGE", "CREATED_AT", "ON_DISK"],
-    items.map((one) => [
-      one.artifact_id,
-      one.status,
-      formatBytes(one.ext4_size_bytes),
-      one.digest,
-      one.source_image_ref,
-      one.created_at,
-      diskText(one.disk_bytes),
+    items.map((artifact) => [
+      artifact.artifact_id,
+      artifact.status,
+      formatBytes(artifact.ext4_size_bytes),
+      artifact.digest,
+      artifact.source_image_ref,
+      artifact.created_at,
+      diskText(artifact.disk_bytes),
     ]),
   );
 
 const packageTable = ({ packages }: Packages): string =>
   table(
     ["TYPE", "NAME", "VERSION"],
-    packages.flatMap((one) => {
-      if (!("externalRefs" in one)) return [];
-      const type = /^pkg:(\w+)\//.exec(one.externalRefs?.[0]?.referenceLocator ?? "")?.[1] ?? "";
-      return [[type, one.name, one.versionInfo]];
+    packages.flatMap((lookup) => {
+      if (!("externalRefs" in lookup)) return [];
+      const type = /^pkg:(\w+)\//.exec(lookup.externalRefs?.[0]?.referenceLocator ?? "")?.[1] ?? "";
+      return [[type, lookup.name, lookup.versionInfo]];
     }),
   );
 
-const artifactText = (one: ArtifactInfo): string =>
+const artifactText = (artifact: ArtifactInfo): string =>
   lines([
-    ["artifact_id", one.artifact_id],
-    ["status", one.status],
-    ["digest", one.digest],
-    ["ext4_size_bytes", one.ext4_size_bytes],
-    ["data_bytes", one.data_bytes],
-    ["disk_bytes", one.disk_bytes],
-    ["entries", one.entries],
-    ["source_image_ref", one.source_image_ref],
-    ["source_image_digest", one.source_image_digest],
-    ["template_spec_fingerprint", one.template_spec_fingerprint],
-    ["writable_layer_size", one.writable_layer_size],
-    ["holders", one.holders.join(", ")],
-    ["last_error", one.last_error],
-    ["created_at", one.created_at],
-    ["provenance", provenanceText(one)],
-    ["built_by", one.provenance?.builder ?? ""],
+    ["artifact_id", artifact.artifact_id],
+    ["status", artifact.status],
+    ["digest", artifact.digest],
+    ["ext4_size_bytes", artifact.ext4_size_bytes],
+    ["data_bytes", artifact.data_bytes],
+    ["disk_bytes", artifact.disk_bytes],
+    ["entries", artifact.entries],
+    ["source_image_ref", artifact.source_image_ref],
+    ["source_image_digest", artifact.source_image_digest],
+    ["template_spec_fingerprint", artifact.template_spec_fingerprint],
+    ["writable_layer_size", artifact.writable_layer_size],
+    ["holders", artifact.holders.join(", ")],
+    ["last_error", artifact.last_error],
+    ["created_at", artifact.created_at],
+    ["provenance", provenanceText(artifact)],
+    ["built_by", artifact.provenance?.builder ?? ""],
     [
       "built_with",
-      Object.entries(one.provenance?.options ?? {})
+      Object.entries(artifact.provenance?.options ?? {})
         .join(" ")
         .replaceAll(",", "="),
     ],

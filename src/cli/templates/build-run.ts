@@ -72,10 +72,10 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
   const { job, files, flags } = running;
   const isSilent = flags.quiet === true || flags.json === true;
   const given = flags.name ?? flags.tag?.[0];
-  const print = (one: JobInfo, name: string | undefined): void => {
-    if (flags.quiet === true) io.out(`${one.template_id}\n`);
-    else if (flags.json === true) io.out(json(one));
-    else printJobResult(io, one, name);
+  const print = (job: JobInfo, name: string | undefined): void => {
+    if (flags.quiet === true) io.out(`${job.template_id}\n`);
+    else if (flags.json === true) io.out(json(job));
+    else printJobResult(io, job, name);
   };
   if (flags.detach === true) {
     print(job, given);

@@ -29,7 +29,7 @@ const STANDARD = "-";
 async function findVariantId(client: Client, name: string, architecture: string): Promise<string> {
   const template = await client.call("GET /v1/templates/{id}", { params: { id: name } });
   const found = [template, ...(template.variants ?? [])].find(
-    (one) => getArchitecture(one) === architecture,
+    (template) => getArchitecture(template) === architecture,
   );
   if (found?.template_id !== undefined) return found.template_id;
   throw new AppError(

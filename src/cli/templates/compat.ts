@@ -133,11 +133,11 @@ function registerPreview(group: Command, context: CliContext): void {
 }
 
 function previewText({ summary, templates, notes }: CompatPreview): string {
-  const rows = templates.map((one) => [
-    one.template_id,
-    one.display_name,
-    one.is_unusable ? "no" : "yes",
-    one.nodes.join(","),
+  const rows = templates.map((template) => [
+    template.template_id,
+    template.display_name,
+    template.is_unusable ? "no" : "yes",
+    template.nodes.join(","),
   ]);
   const broken =
     rows.length === 0

@@ -92,10 +92,10 @@ export function registerUndelete(group: Command, context: CliContext): void {
     .argument("<artifact>", "artifact id")
     .action(async (id: string, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
-        const one = await client.call("POST /v1/artifacts/{id}/undelete", { params: { id } });
-        const until = new Date(one.gc_deadline * 1_000).toISOString();
-        const said = `artifact ${one.artifact_id} is kept until ${until}\n`;
-        context.io.out(flags.json === true ? json(one) : said);
+        const artifact = await client.call("POST /v1/artifacts/{id}/undelete", { params: { id } });
+        const until = new Date(artifact.gc_deadline * 1_000).toISOString();
+        const said = `artifact ${artifact.artifact_id} is kept until ${until}\n`;
+        context.io.out(flags.json === true ? json(artifact) : said);
       }),
     );
 }
@@ -136,13 +136,14 @@ function reportText(report: GcReport): string {
 const orphansText = ({ orphans }: GcReport): string =>
   table(
     ["ORPHAN_FILES", "NODE_ID", "SIZE", "CHANGED_AT", "DUE_AT", "STATE"],
-    orphans.map((one) => [
-      `${one.folder}/${one.name}`,
-      one.node_id,
-      formatBytes(one.bytes),
-      one.changed_at,
-      one.kept === undefined ? one.due_at : "never",
-      one.error ?? (one.removed ? "removed" : ["kept", one.kept].filter(Boolean).join(": ")),
+    orphans.map((orphan) => [
+      `${orphan.folder}/${orphan.name}`,
+      orphan.node_id,
+      formatBytes(orphan.bytes),
+      orphan.changed_at,
+      orphan.kept === undefined ? orphan.due_at : "never",
+      orphan.error ??
+        (orphan.removed ? "removed" : ["kept", orphan.kept].filter(Boolean).join(": ")),
     ]),
   );
 
@@ -155,50 +156,50 @@ const unusableText = (unusable: readonly Unusable[]): string =>
 const evictionsText = ({ evictions }: GcReport): string =>
   table(
     ["SHORT_OF_ROOM", "ARTIFACT_ID", "KIND", "SIZE", "WHY"],
-    evictions.map((one) => [
-      one.node_id,
-      one.artifact_id,
-      one.kind,
-      formatBytes(one.bytes),
-      one.why,
+    evictions.map((eviction) => [
+      eviction.node_id,
+      eviction.artifact_id,
+      eviction.kind,
+      formatBytes(eviction.bytes),
+      eviction.why,
     ]),
   );
 
 function artifactsText(report: GcReport): string {
   const items = table(
     ["ARTIFACT_ID", "STATUS", "STEP", "DUE_AT", "NODES", "WHY"],
-    report.items.map((one) => [
-      one.artifact_id,
-      one.status,
-      one.step,
-      one.due_at,
-      one.nodes.map(({ node_id }) => node_id).join(",") || "-",
-      one.error === undefined ? one.why : `${one.why}; failed: ${one.error}`,
+    report.items.map((artifact) => [
+      artifact.artifact_id,
+      artifact.status,
+      artifact.step,
+      artifact.due_at,
+      artifact.nodes.map(({ node_id }) => node_id).join(",") || "-",
+      artifact.error === undefined ? artifact.why : `${artifact.why}; failed: ${artifact.error}`,
     ]),
   );
   const nodes = table(
     ["NODE_ID", "ARTIFACTS", "SIZE"],
-    report.nodes.map((one) => [one.node_id, String(one.artifacts), formatBytes(one.bytes)]),
+    report.nodes.map((node) => [node.node_id, String(node.artifacts), formatBytes(node.bytes)]),
   );
   return `${items}\n${nodes}`;
 }
 
-const artifactText = (one: ArtifactWhy): string =>
+const artifactText = (explained: ArtifactWhy): string =>
   [
     lines([
-      ["artifact_id", one.artifact_id],
-      ["status", one.status],
-      ["why", one.why],
-      ["unreferenced_at", one.unreferenced_at ?? ""],
-      ["kept_until", one.kept_until],
+      ["artifact_id", explained.artifact_id],
+      ["status", explained.status],
+      ["why", explained.why],
+      ["unreferenced_at", explained.unreferenced_at ?? ""],
+      ["kept_until", explained.kept_until],
     ]),
     table(
       ["KIND", "ID", "STATUS", "WHY"],
-      one.references.map(({ kind, id, status, why }) => [kind, id, status, why]),
+      explained.references.map(({ kind, id, status, why }) => [kind, id, status, why]),
     ),
     table(
       ["NODE_ID", "HOLDS", "SIZE", "REMOVING", "REPLICAS", "RUNTIME_REFS", "SANDBOXES"],
-      one.nodes.map((node) => [
+      explained.nodes.map((node) => [
         node.is_member ? node.node_id : `${node.node_id} (removed)`,
         node.holding,
         formatBytes(node.size_bytes),
@@ -210,23 +211,23 @@ const artifactText = (one: ArtifactWhy): string =>
     ),
   ].join("\n");
 
-const templateText = (one: TemplateWhy): string =>
+const templateText = (template: TemplateWhy): string =>
   [
     lines([
-      ["template_id", one.template_id],
-      ["kind", one.kind],
-      ["status", one.status],
-      ["last_error", one.last_error],
-      ["artifact", `${one.artifact_id} ${one.artifact_status}`.trim()],
-      ["unanswered", one.unanswered.map(({ node_id }) => node_id).join(", ")],
+      ["template_id", template.template_id],
+      ["kind", template.kind],
+      ["status", template.status],
+      ["last_error", template.last_error],
+      ["artifact", `${template.artifact_id} ${template.artifact_status}`.trim()],
+      ["unanswered", template.unanswered.map(({ node_id }) => node_id).join(", ")],
     ]),
     table(
       ["USED_BY", "ID", "NODE_ID"],
-      one.references.map(({ kind, id, node_id }) => [kind, id, node_id || "-"]),
+      template.references.map(({ kind, id, node_id }) => [kind, id, node_id || "-"]),
     ),
     table(
       ["NODE_ID", "READY", "PHASE", "DRIVER", "COMPAT", "STORAGE", "WHY_NOT"],
-      one.nodes.map((node) => [
+      template.nodes.map((node) => [
         node.node_id,
         node.ready ? "yes" : "no",
         node.phase || "-",

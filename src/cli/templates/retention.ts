@@ -45,20 +45,22 @@ function reportText({ items, policy, in_touch, dry_run, held_back }: RetentionRe
     return "no retention rule is set: see retention_keep_last and retention_unused_ttl\n";
   }
   if (items.length === 0) return "nothing to delete\n";
-  const fate = (one: RetentionReport["items"][number]): string => {
-    if (one.kept_by !== "") return `kept: ${one.kept_by}`;
-    if (one.error !== undefined) return `failed: ${one.error}`;
-    if (one.deleted) return "deleted";
-    return one.due_at === undefined ? "would be deleted" : `will be deleted at ${one.due_at}`;
+  const fate = (retentionItem: RetentionReport["items"][number]): string => {
+    if (retentionItem.kept_by !== "") return `kept: ${retentionItem.kept_by}`;
+    if (retentionItem.error !== undefined) return `failed: ${retentionItem.error}`;
+    if (retentionItem.deleted) return "deleted";
+    return retentionItem.due_at === undefined
+      ? "would be deleted"
+      : `will be deleted at ${retentionItem.due_at}`;
   };
-  const rows = items.map((one) => [
-    one.template_id,
-    one.line,
-    one.status,
-    one.created_at,
-    one.last_used_at,
-    one.reason,
-    fate(one),
+  const rows = items.map((retentionItem) => [
+    retentionItem.template_id,
+    retentionItem.line,
+    retentionItem.status,
+    retentionItem.created_at,
+    retentionItem.last_used_at,
+    retentionItem.reason,
+    fate(retentionItem),
   ]);
   const head = ["TEMPLATE_ID", "LINE", "STATUS", "CREATED_AT", "LAST_USED_AT", "REASON", "STATE"];
   const isHeldBack = !in_touch || (dry_run && held_back !== undefined);

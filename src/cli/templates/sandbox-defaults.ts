@@ -34,12 +34,15 @@ export function registerDurable(group: Command, context: CliContext): void {
     .action(async (id: string, durable: boolean | "none", flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
         const body = durableDefaults({ ...flags, durable });
-        const one = await client.call("PUT /v1/templates/{id}/durable", { params: { id }, body });
+        const template = await client.call("PUT /v1/templates/{id}/durable", {
+          params: { id },
+          body,
+        });
         context.io.out(
-          flags.json ? json(one) : `new sandboxes of ${id} ${describeDurable(durable)}\n`,
+          flags.json ? json(template) : `new sandboxes of ${id} ${describeDurable(durable)}\n`,
         );
-        const [only, second] = one.desired_nodes;
-        if (durable === true && only !== undefined && second === undefined && !one.on_demand) {
+        const [only, second] = template.desired_nodes;
+        if (durable === true && only !== undefined && second === undefined && !template.on_demand) {
           const why = "its sandboxes cannot continue on another node";
           context.io.err(`warning: only ${only} has the template, so ${why}\n`);
         }
@@ -61,8 +64,13 @@ export function registerSleepAfter(group: Command, context: CliContext): void {
     .action(async (id: string, time: number | "none", flags: { json?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         const body = { sleep_after_s: time === "none" ? null : time };
-        const one = await client.call("PUT /v1/templates/{id}/sleep", { params: { id }, body });
-        context.io.out(flags.json ? json(one) : `new sandboxes of ${id} ${describeSleep(time)}\n`);
+        const template = await client.call("PUT /v1/templates/{id}/sleep", {
+          params: { id },
+          body,
+        });
+        context.io.out(
+          flags.json ? json(template) : `new sandboxes of ${id} ${describeSleep(time)}\n`,
+        );
       }),
     );
 }

@@ -119,16 +119,16 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
     send: (client: Client) => Promise<TemplateInfo>,
   ) =>
     context.withClient(command, async (client) => {
-      const one = await send(client);
-      const labels = Object.entries(one.labels).map(([key, value]) => `${key}=${value}`);
+      const template = await send(client);
+      const labels = Object.entries(template.labels).map(([key, value]) => `${key}=${value}`);
       const text = lines([
-        ["template_id", one.template_id],
-        ["name", one.display_name],
+        ["template_id", template.template_id],
+        ["name", template.display_name],
         ["labels", labels.join(", ")],
-        ["protected", one.protected ? "yes" : ""],
-        ...ownerLines(one),
+        ["protected", template.protected ? "yes" : ""],
+        ...ownerLines(template),
       ]);
-      io.out(asJson === true ? json(one) : text);
+      io.out(asJson === true ? json(template) : text);
     });
   withJson(group.command("rename").argument("<template>", "id or name"))
     .description("rename a template; without a name, remove its name")
@@ -193,12 +193,12 @@ export function registerProtect(
       .action(async (id: string, flags: { json?: boolean }, command: Command) =>
         context.withClient(command, async (client) => {
           const body = { protected: isProtected };
-          const one = await client.call(`PUT /v1/${what}s/{id}/protection`, {
+          const object = await client.call(`PUT /v1/${what}s/{id}/protection`, {
             params: { id },
             body,
           });
           const state = isProtected ? "protected" : "no longer protected";
-          context.io.out(flags.json === true ? json(one) : `${what} ${id} is ${state}\n`);
+          context.io.out(flags.json === true ? json(object) : `${what} ${id} is ${state}\n`);
         }),
       );
   }

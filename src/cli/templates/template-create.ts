@@ -34,19 +34,19 @@ export function registerCreatePrepared(group: Command, context: CliContext): voi
           ...(flags.name === undefined ? {} : { display_name: flags.name }),
         };
         const headers = { "idempotency-key": newKey() };
-        const one = await client.call("POST /v1/templates", { body, headers });
-        io.out(flags.json === true ? json(one) : createdText(one));
+        const template = await client.call("POST /v1/templates", { body, headers });
+        io.out(flags.json === true ? json(template) : createdText(template));
       }),
     );
 }
 
-const createdText = (one: TemplateInfo): string =>
+const createdText = (template: TemplateInfo): string =>
   lines([
-    ["template_id", one.template_id],
-    ["name", one.display_name],
-    ["status", one.status],
-    ["job_id", one.job_id],
-    ["nodes", one.replicas.map(({ node_id, status }) => `${node_id} ${status}`).join(", ")],
-    ["last_error", one.last_error],
-    ["warning", one.warning],
+    ["template_id", template.template_id],
+    ["name", template.display_name],
+    ["status", template.status],
+    ["job_id", template.job_id],
+    ["nodes", template.replicas.map(({ node_id, status }) => `${node_id} ${status}`).join(", ")],
+    ["last_error", template.last_error],
+    ["warning", template.warning],
   ]);

@@ -19,11 +19,11 @@ export function registerRender(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const { io } = context;
         const body = flags.file === undefined ? {} : await readRequest(io, flags.file);
-        const one = await client.call("POST /v1/templates/{id}/render", {
+        const request = await client.call("POST /v1/templates/{id}/render", {
           params: { id: requireTemplateId(id, flags) },
           body,
         });
-        io.out(flags.json === true ? json(one) : renderedText(one));
+        io.out(flags.json === true ? json(request) : renderedText(request));
       }),
     );
 }
@@ -49,7 +49,7 @@ function networkText(host: RenderedRequest["host_request"]): string {
   if (host.isolated) return "isolated";
   const rules = { allow: host.allow_out ?? [], deny: host.deny_out ?? [] };
   const entries = Object.entries(rules).flatMap(([verb, all]) =>
-    all.map((one) => `${verb}:${one}`),
+    all.map((subject) => `${verb}:${subject}`),
   );
   return entries.length === 0 ? (host.guest_network ?? "open") : entries.join(",");
 }

@@ -157,22 +157,24 @@ function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
   const head = ["TEMPLATE_ID", "NAME", "STATUS", "CREATED_AT", "IMAGE_INFO"];
   const more = wide ? ["VERSION", "JOB_ID", "LAST_ERROR", "SIZE", "ON_DISK"] : [];
   const showsSharing = items.some(isShared);
-  const rows = items.map((one) => [
-    one.template_id,
-    one.display_name,
-    one.status,
-    one.created_at,
-    one.image_info,
-    ...(wide ? [one.version, one.job_id, one.last_error, ...sizeCells(one)] : []),
-    ...(showsSharing ? [isShared(one) ? "yes" : "no"] : []),
+  const rows = items.map((template) => [
+    template.template_id,
+    template.display_name,
+    template.status,
+    template.created_at,
+    template.image_info,
+    ...(wide
+      ? [template.version, template.job_id, template.last_error, ...sizeCells(template)]
+      : []),
+    ...(showsSharing ? [isShared(template) ? "yes" : "no"] : []),
   ]);
   return tableWithProjects([...head, ...more, ...(showsSharing ? ["SHARED"] : [])], rows, items);
 }
 
 /** The size that sandboxes see, and what it takes on the disk. */
-const sizeCells = (one: TemplateInfo): [string, string] => [
-  one.artifact_size_bytes === 0 ? "" : formatBytes(one.artifact_size_bytes),
-  diskText(one.artifact_disk_bytes),
+const sizeCells = (template: TemplateInfo): [string, string] => [
+  template.artifact_size_bytes === 0 ? "" : formatBytes(template.artifact_size_bytes),
+  diskText(template.artifact_disk_bytes),
 ];
 
 interface InfoFlags {
@@ -224,52 +226,59 @@ function registerInfo(group: Command, context: CliContext): void {
 
 type TemplateDetail = ResponseOf<"GET /v1/templates/{id}">;
 
-function templateText(one: TemplateDetail): string {
-  const ca = one.cube_egress_ca_baked
-    ? `added: guests trust the egress proxy's CA ${one.cube_egress_ca_fingerprint}`
+function templateText(template: TemplateDetail): string {
+  const ca = template.cube_egress_ca_baked
+    ? `added: guests trust the egress proxy's CA ${template.cube_egress_ca_fingerprint}`
     : "";
   const artifact =
-    one.artifact_id === "" ? "" : `${one.artifact_id} ${formatBytes(one.artifact_size_bytes)}`;
-  const labels = Object.entries(one.labels).map(([key, value]) => `${key}=${value}`);
+    template.artifact_id === ""
+      ? ""
+      : `${template.artifact_id} ${formatBytes(template.artifact_size_bytes)}`;
+  const labels = Object.entries(template.labels).map(([key, value]) => `${key}=${value}`);
   const head = lines([
-    ["template_id", one.template_id],
-    ["name", one.display_name],
-    ["instance_type", one.instance_type],
-    ["version", one.version],
-    ["status", one.status],
-    ["last_error", one.last_error],
-    ["warning", one.warning],
-    ["on_demand", one.on_demand === true ? consumersText(one) : ""],
-    ["expire_after", one.expire_after_s === undefined ? "" : durationText(one.expire_after_s)],
-    ["deleted_by_retention", one.retention?.due_at ?? ""],
-    ["created_at", one.created_at],
-    ["image_info", one.image_info],
-    ["image_names", one.image_names?.join(", ") ?? ""],
-    ["architectures", formatArchitectures(one)],
-    ["variant_of", one.variant_of ?? ""],
-    ["origin_sandbox_id", one.origin_sandbox_id],
-    ["origin_node_id", one.origin_node_id],
-    ["parent_id", one.parent_id],
-    ["job_id", one.job_id],
+    ["template_id", template.template_id],
+    ["name", template.display_name],
+    ["instance_type", template.instance_type],
+    ["version", template.version],
+    ["status", template.status],
+    ["last_error", template.last_error],
+    ["warning", template.warning],
+    ["on_demand", template.on_demand === true ? consumersText(template) : ""],
+    [
+      "expire_after",
+      template.expire_after_s === undefined ? "" : durationText(template.expire_after_s),
+    ],
+    ["deleted_by_retention", template.retention?.due_at ?? ""],
+    ["created_at", template.created_at],
+    ["image_info", template.image_info],
+    ["image_names", template.image_names?.join(", ") ?? ""],
+    ["architectures", formatArchitectures(template)],
+    ["variant_of", template.variant_of ?? ""],
+    ["origin_sandbox_id", template.origin_sandbox_id],
+    ["origin_node_id", template.origin_node_id],
+    ["parent_id", template.parent_id],
+    ["job_id", template.job_id],
     ["artifact", artifact],
-    ["artifact_on_disk", diskText(one.artifact_disk_bytes)],
-    ["artifact_own_size", diskText(one.artifact_own_bytes)],
-    ["image_state", one.image_state],
-    ["artifact_digest", one.artifact_digest],
+    ["artifact_on_disk", diskText(template.artifact_disk_bytes)],
+    ["artifact_own_size", diskText(template.artifact_own_bytes)],
+    ["image_state", template.image_state],
+    ["artifact_digest", template.artifact_digest],
     ["labels", labels.join(", ")],
-    ["protected", one.protected ? "yes" : ""],
-    ...sleepLines(one),
-    ...durableLines(one),
-    ...ownerLines(one),
+    ["protected", template.protected ? "yes" : ""],
+    ...sleepLines(template),
+    ...durableLines(template),
+    ...ownerLines(template),
     ["cube_egress_ca", ca],
     [
       "cube_network_config",
-      one.create_request === undefined ? "" : networkText(one.create_request.cube_network_config),
+      template.create_request === undefined
+        ? ""
+        : networkText(template.create_request.cube_network_config),
     ],
   ]);
-  const { create_request: stored } = one;
+  const { create_request: stored } = template;
   const request = stored === undefined ? "" : `\n${json(stored)}`;
-  return `${head}\n${replicaTable(one.replicas)}${request}`;
+  return `${head}\n${replicaTable(template.replicas)}${request}`;
 }
 
 const consumersText = ({ copies, desired_nodes }: TemplateInfo): string =>
@@ -278,13 +287,13 @@ const consumersText = ({ copies, desired_nodes }: TemplateInfo): string =>
 const replicaTable = (items: readonly ReplicaStatus[]): string =>
   table(
     ["NODE_ID", "NODE_IP", "STATUS", "PHASE", "SPEC", "ERROR"],
-    items.map((one) => [
-      one.node_id,
-      one.node_ip,
-      replicaState(one),
-      one.phase,
-      one.spec ?? "",
-      one.error_message ?? "",
+    items.map((replica) => [
+      replica.node_id,
+      replica.node_ip,
+      replicaState(replica),
+      replica.phase,
+      replica.spec ?? "",
+      replica.error_message ?? "",
     ]),
   );
 

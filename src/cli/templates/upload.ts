@@ -30,18 +30,18 @@ const listUploads = async (client: Client, { project }: Flags) =>
 const uploadTable = ({ items }: UploadList): string =>
   table(
     ["UPLOAD", "SIZE", "NODES", "EXPIRES_AT", "USED_BY"],
-    items.map((one) => [
-      nameOf(one),
-      formatBytes(one.size_bytes),
-      one.nodes.join(","),
-      one.expires_at,
-      one.used_by.join(",") || "-",
+    items.map((upload) => [
+      nameOf(upload),
+      formatBytes(upload.size_bytes),
+      upload.nodes.join(","),
+      upload.expires_at,
+      upload.used_by.join(",") || "-",
     ]),
   );
 
 async function deleteUploads(io: CliIo, client: Client, given: readonly string[], flags: Flags) {
   const unused = flags.unused === true ? (await listUploads(client, flags)).items : [];
-  const names = [...given, ...unused.filter((one) => one.used_by.length === 0).map(nameOf)];
+  const names = [...given, ...unused.filter((upload) => upload.used_by.length === 0).map(nameOf)];
   for (const reference of names) {
     const { project = flags.project, name } = splitName(reference);
     const result = await client.call("DELETE /v1/uploads/{sha256}", {
@@ -68,7 +68,7 @@ export function registerUpload(program: Command, context: CliContext): void {
         warnOfSilence(io, list);
         if (flags.json === true) io.out(json(list));
         else if (flags.quiet === true)
-          for (const one of list.items) io.out(`${plain(nameOf(one))}\n`);
+          for (const upload of list.items) io.out(`${plain(nameOf(upload))}\n`);
         else io.out(uploadTable(list));
       }),
     );

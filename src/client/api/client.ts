@@ -316,7 +316,7 @@ function toHost({ origin }: Target) {
 function requestOptions(target: Target, path: string, call: Call, agent: Agent): RequestOptions {
   const search = new URLSearchParams();
   for (const [name, value] of Object.entries(call.query ?? {})) {
-    if (typeof value === "object") for (const one of value) search.append(name, one);
+    if (typeof value === "object") for (const text of value) search.append(name, text);
     else if (value !== undefined) search.append(name, String(value));
   }
   const headers: Record<string, string> = { accept: "application/json", ...call.headers };

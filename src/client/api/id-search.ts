@@ -46,13 +46,13 @@ export async function findByPrefix(client: Client, kind: IdKind, text: string): 
   if (!(await get(client, text).then(() => false, isUnknown))) return text;
   const items = await list(client, text);
   // The name of a snapshot, or of a sandbox on a node that does not respond.
-  if (items.some((one) => (one["name"] ?? one["display_name"]) === text)) return text;
-  const found = items.filter((one) => {
-    const id = String(one[field]);
+  if (items.some((item) => (item["name"] ?? item["display_name"]) === text)) return text;
+  const found = items.filter((item) => {
+    const id = String(item[field]);
     return id.startsWith(text) || id.replace(/^(sb|tpl|snap|rfs)-/, "").startsWith(text);
   });
-  const live = found.filter((one) => one["status"] !== "DELETED");
-  const ids = [...new Set((live.length > 0 ? live : found).map((one) => String(one[field])))];
+  const live = found.filter((item) => item["status"] !== "DELETED");
+  const ids = [...new Set((live.length > 0 ? live : found).map((item) => String(item[field])))];
   if (ids.length <= 1) return ids[0] ?? text;
   const named = ids.slice(0, MAX_NAMED).join(", ") + (ids.length > MAX_NAMED ? ", …" : "");
   throw new AppError("invalid_request", `${ids.length} ids begin with ${text}: ${named}`, {

@@ -82,7 +82,7 @@ function refuseUrls(
   sources: readonly string[],
   context: InstructionContext,
 ): void {
-  for (const source of sources.filter((one) => URL_SOURCE.test(one))) {
+  for (const source of sources.filter((source) => URL_SOURCE.test(source))) {
     const isGit = /^(git|ssh)|\.git(#|$)/i.test(source);
     const how = isGit ? `RUN git clone ${source}` : `RUN curl -fsSLO ${source}`;
     const advice = name === "ADD" ? `fetch it in a step: ${how}` : "COPY takes files only";
@@ -104,7 +104,7 @@ export function copySteps(
   const at = findings.location(line);
   const chown = flags.get("chown");
   const owner = chown === undefined ? undefined : scope.text(line, chown);
-  const exclude = flagValues(instruction, "exclude").map((one) => scope.value(line, one));
+  const exclude = flagValues(instruction, "exclude").map((pattern) => scope.value(line, pattern));
   const common = { at, to: words.to, ...parseMode(instruction, flags.get("chmod"), context) };
   const from = flags.get("from");
   const hasParents = flags.get("parents") === "true";
@@ -130,10 +130,13 @@ export function volumeSteps(
 ): PlannedStep[] {
   const { scope, findings, escape } = context;
   const folders =
-    parseExecForm(rest) ?? splitWords(rest, escape).map((one) => scope.text(line, one));
+    parseExecForm(rest) ?? splitWords(rest, escape).map((word) => scope.text(line, word));
   if (folders.length === 0) findings.refuse(line, "VOLUME needs a folder");
   const { extras } = scope.image;
-  extras.volumes = [...(extras.volumes ?? []), ...folders.map((one) => scope.silently(line, one))];
+  extras.volumes = [
+    ...(extras.volumes ?? []),
+    ...folders.map((folder) => scope.silently(line, folder)),
+  ];
   findings.note(line, "VOLUME is an ordinary folder here, except in containers of docker-api");
   return folders.map((folder) => ({
     ...emptyCopy(findings.location(line), line),

@@ -174,7 +174,7 @@ export function mountSteps(
 ): MountSteps {
   const { line } = instruction;
   const at = context.findings.location(line);
-  const all = given.flatMap((one) => readMount(instruction, one, context) ?? []);
+  const all = given.flatMap((text) => readMount(instruction, text, context) ?? []);
   const uses = all.filter(({ type }) => type === "secret").map(toSecretUse);
   const secrets = uses.length === 0 ? undefined : uses;
   const mounts = all.filter(({ target }) => target !== "");
@@ -193,7 +193,9 @@ export function mountSteps(
     ];
   });
   const takes = mounts
-    .map((one, number) => `take ${number} ${shellWord(one.target)} ${shellWord(keptAs(one))}\n`)
+    .map(
+      (mount, number) => `take ${number} ${shellWord(mount.target)} ${shellWord(keptAs(mount))}\n`,
+    )
     .toReversed();
   const end = 'rmdir "$H" 2>/dev/null || :';
   return {

@@ -47,7 +47,7 @@ export async function inspectParentImages(
     if (next === undefined) return parents;
     const { image, at } = next;
     tried.add(image);
-    const remote = images.filter((one) => parents.get(one.image)?.template_id === undefined);
+    const remote = images.filter((image) => parents.get(image.image)?.template_id === undefined);
     const own =
       keepsLoginRegistry(images, remote) && isLoginFor(images[0]?.image ?? "", image) ? login : {};
     try {

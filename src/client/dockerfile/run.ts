@@ -58,7 +58,7 @@ export function runSteps(
   }
   if (rest === "") findings.refuse(line, "RUN needs a command");
   const program = runProgram(instruction, context);
-  const problem = program.words.map(argumentSizeProblem).find((one) => one !== undefined);
+  const problem = program.words.map(argumentSizeProblem).find((problem) => problem !== undefined);
   if (problem !== undefined) findings.refuse(line, `RUN ${problem}: COPY a script and run that`);
   const mounts = mountSteps(instruction, flagValues(instruction, "mount"), context, resolveStage);
   const step: PlannedStep = {
@@ -71,7 +71,7 @@ export function runSteps(
   // Only the state without the mounts may be reused from the build cache.
   const last = steps.length - 1;
   return {
-    steps: steps.map((one, at) => (at < last ? { ...one, partial: true } : one)),
+    steps: steps.map((step, at) => (at < last ? { ...step, partial: true } : step)),
     hasCache: mounts.hasCache,
   };
 }

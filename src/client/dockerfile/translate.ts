@@ -208,7 +208,7 @@ class Translator {
     if (hasName && !/^[a-z][a-z0-9-_.]*$/.test(lower)) {
       this.#findings.refuse(line, `the stage's name ${name} must begin with a letter`);
     }
-    if (lower !== "" && this.#written.some((one) => one.name === lower)) {
+    if (lower !== "" && this.#written.some((stage) => stage.name === lower)) {
       this.#findings.refuse(line, `an earlier stage has the name ${name}, too`);
     }
     parseFlags(from, FROM_FLAGS, this.#findings);

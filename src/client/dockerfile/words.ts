@@ -83,7 +83,7 @@ export function parseExecForm(text: string): string[] | undefined {
   if (!text.startsWith("[")) return undefined;
   try {
     const value = JSON.parse(text) as unknown;
-    const isList = Array.isArray(value) && value.every((one) => typeof one === "string");
+    const isList = Array.isArray(value) && value.every((word) => typeof word === "string");
     return isList ? value : undefined;
   } catch {
     return undefined;

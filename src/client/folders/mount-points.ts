@@ -178,7 +178,9 @@ export class MountPoints {
     if (!node.isFolder || (!node.isLost && tree.isSame(node, tree.tryStat(node)))) return false;
     const wasLost = node.isLost === true;
     const place =
-      [hint, home].find((one) => one && tree.isSame(node, tree.tryStat(one.parent, one.name))) ??
+      [hint, home].find(
+        (place) => place && tree.isSame(node, tree.tryStat(place.parent, place.name)),
+      ) ??
       findMoved(
         tree,
         node,

@@ -54,7 +54,7 @@ export function onAbort(signal: AbortSignal | undefined, listener: () => void): 
   if (signal === undefined) return () => undefined;
   const listeners = abortListeners.get(signal) ?? new Set();
   if (!abortListeners.has(signal))
-    signal.addEventListener("abort", () => listeners.forEach((one) => one()));
+    signal.addEventListener("abort", () => listeners.forEach((listener) => listener()));
   abortListeners.set(signal, listeners.add(listener));
   return () => void listeners.delete(listener);
 }

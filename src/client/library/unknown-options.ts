@@ -37,7 +37,7 @@ export function assertKnownOptions(call: string, options: unknown, known: readon
     const meant =
       call === "sandbox.exec" && name === "background"
         ? "sandbox.spawn"
-        : (known.find((one) => one === MEANINGS.get(name)) ?? nearest(name, known));
+        : (known.find((option) => option === MEANINGS.get(name)) ?? nearest(name, known));
     const advice = meant ? `did you mean ${meant}?` : "leave it out";
     throw new AppError("invalid_request", `${call} has no option ${name}; ${advice}`);
   }

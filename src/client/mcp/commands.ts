@@ -98,10 +98,10 @@ export class AgentCommands {
   /** Call this before a fork. The returned function follows the commands in one of the copies. */
   prepareCopies(sandboxId: string): (copyId: string) => Promise<unknown> {
     const saved = [...this.#background.values()]
-      .filter((one) => one.sandboxId === sandboxId)
-      .map((one) => one.copyTo(sandboxId));
+      .filter((guestProcess) => guestProcess.sandboxId === sandboxId)
+      .map((guestProcess) => guestProcess.copyTo(sandboxId));
     return (copyId) => {
-      const copies = saved.map((one) => one.copyTo(copyId));
+      const copies = saved.map((guestProcess) => guestProcess.copyTo(copyId));
       for (const copy of copies) this.#remember(copy);
       return Promise.allSettled(copies.map((copy) => copy.attach()));
     };

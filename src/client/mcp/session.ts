@@ -117,16 +117,18 @@ export class McpSession {
       query: { cluster: true, label: MCP_LABEL },
     });
     return all
-      .filter((one) => mayUse(this.#identity, one) && this.#findExcess(one) === undefined)
-      .map((one) => ({
-        sandbox_id: one.sandbox_id,
-        name: one.name,
-        image: one.labels[IMAGE_LABEL] ?? one.snapshot_id ?? one.template_id,
-        status: one.status,
-        created_at: one.created_at,
-        forked_from: one.forked_from,
-        created_here: this.#sandboxes.has(one.sandbox_id),
-        kept: this.#isKept(one),
+      .filter(
+        (sandbox) => mayUse(this.#identity, sandbox) && this.#findExcess(sandbox) === undefined,
+      )
+      .map((sandbox) => ({
+        sandbox_id: sandbox.sandbox_id,
+        name: sandbox.name,
+        image: sandbox.labels[IMAGE_LABEL] ?? sandbox.snapshot_id ?? sandbox.template_id,
+        status: sandbox.status,
+        created_at: sandbox.created_at,
+        forked_from: sandbox.forked_from,
+        created_here: this.#sandboxes.has(sandbox.sandbox_id),
+        kept: this.#isKept(sandbox),
       }));
   }
 

@@ -41,7 +41,9 @@ export class SharedFolders {
     this.#io = io;
     this.#client = client;
     this.#folders = folders;
-    const sorted = folders.map((one) => [one.path, one.source, one.read_only].join("\0")).sort();
+    const sorted = folders
+      .map((folder) => [folder.path, folder.source, folder.read_only].join("\0"))
+      .sort();
     const hash = createHash("sha256").update(JSON.stringify([hostname(), sorted]));
     this.#digest = hash.digest("hex").slice(0, 32);
   }

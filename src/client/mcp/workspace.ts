@@ -38,7 +38,7 @@ export class Workspace {
   /** Returns the innermost of the user's folders that has the path, if no link leads elsewhere. */
   findFolder(path: string): Pick<HostFolder, "source" | "path"> | undefined {
     const [found] = this.#folders
-      .filter((one) => `${posix.normalize(path)}/`.startsWith(`${one.path}/`))
+      .filter((folder) => `${posix.normalize(path)}/`.startsWith(`${folder.path}/`))
       .toSorted((a, b) => b.path.length - a.path.length);
     return found && !found.read_only ? { source: found.source, path: found.path } : undefined;
   }

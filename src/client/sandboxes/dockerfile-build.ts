@@ -108,7 +108,7 @@ export async function planDockerfileBuild(
     ...(isFixed && { platform: prepared.architecture }),
     ...(others.length > 0 && { variants: Object.fromEntries(variants) }),
   };
-  const uploads = new Map([prepared, ...others].flatMap((one) => [...one.files.uploads]));
+  const uploads = new Map([prepared, ...others].flatMap((build) => [...build.files.uploads]));
   return { body, files: prepared.files, uploads };
 }
 
@@ -164,7 +164,7 @@ async function readDockerfile(io: CliIo, dir: string, flags: BuildSettings) {
     const advice = "give the password with --registry-password-file";
     throw new AppError("invalid_request", `standard input has the Dockerfile: ${advice}`);
   }
-  const found = FILE_NAMES.find((one) => existsSync(join(dir, one))) ?? FILE_NAMES[0];
+  const found = FILE_NAMES.find((fileName) => existsSync(join(dir, fileName))) ?? FILE_NAMES[0];
   const path = flags.file ?? join(dir, found);
   const name = "the file";
   const text = isTyped

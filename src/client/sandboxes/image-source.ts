@@ -50,7 +50,7 @@ export async function registryPassword(
 ): Promise<string | undefined> {
   const { registryPassword: typed, registryPasswordFile, registryPasswordStdin } = flags;
   const given = [typed, registryPasswordFile, registryPasswordStdin];
-  if (given.filter((one) => one !== undefined).length > 1) {
+  if (given.filter((source) => source !== undefined).length > 1) {
     throw new AppError("invalid_request", "give the registry password with one option only");
   }
   if (registryPasswordStdin === true) return parsePassword(await io.readStdin(), "standard input");

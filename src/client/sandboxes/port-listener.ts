@@ -58,7 +58,7 @@ async function bindAll(port: number, binding: Binding, via?: Forwarding): Promis
   if (binding.host !== undefined) return first;
   try {
     const both = [first, await bind("::1", first.local, binding, via)];
-    return { local: first.local, close: () => both.forEach((one) => one.close()) };
+    return { local: first.local, close: () => both.forEach((listener) => listener.close()) };
   } catch (error) {
     // This machine has no IPv6.
     if (hasCode(error, "EADDRNOTAVAIL", "EAFNOSUPPORT", "EPROTONOSUPPORT")) return first;

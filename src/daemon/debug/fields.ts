@@ -49,7 +49,7 @@ const MAX_LEVELS = 16;
 
 function redactField(name: string, value: unknown, clean: CleanText, level: number): unknown {
   if (level > MAX_LEVELS) return REDACTED;
-  if (Array.isArray(value)) return value.map((one) => redactField(name, one, clean, level + 1));
+  if (Array.isArray(value)) return value.map((item) => redactField(name, item, clean, level + 1));
   if (typeof value === "string") {
     return value === "" || PLAIN.has(name) ? value : TEXTS.has(name) ? clean(value) : REDACTED;
   }

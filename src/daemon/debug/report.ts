@@ -32,15 +32,19 @@ export interface ReportDeps {
   readonly valuesOfSandbox: (sandboxId: string) => readonly string[];
 }
 
-async function mapInSlices<T, U>(clock: Clock, all: Iterable<T>, map: (one: T) => U): Promise<U[]> {
+async function mapInSlices<T, U>(
+  clock: Clock,
+  all: Iterable<T>,
+  map: (item: T) => U,
+): Promise<U[]> {
   const mapped: U[] = [];
   let until = 0;
-  for (const one of all) {
+  for (const item of all) {
     if (clock.monotonic() >= until) {
       await setImmediate();
       until = clock.monotonic() + TURN_MS;
     }
-    mapped.push(map(one));
+    mapped.push(map(item));
   }
   return mapped;
 }
@@ -49,7 +53,7 @@ async function mapInSlices<T, U>(clock: Clock, all: Iterable<T>, map: (one: T) =
 function selectJobs(services: Services): JobInfo[] {
   const filters = ["RUNNING", "FAILED"].map((status) => ({ status, limit: MAX_ITEMS.jobLogs }));
   const jobs = [{ limit: MAX_ITEMS.records }, ...filters].flatMap(
-    (one) => services.jobs.list(one).items,
+    (filter) => services.jobs.list(filter).items,
   );
   return [...new Map(jobs.map((job) => [job.job_id, job])).values()];
 }
@@ -77,7 +81,7 @@ export async function debugReport(deps: ReportDeps, includeOutput: boolean) {
   const templates = services.templates.list({ limit }).items;
   const snapshots = services.snapshots.list({ limit }).items;
   const sandboxes = (await services.sandboxes.list({ limit, all: true })).items;
-  const ids = new Set([...jobs, ...templates, ...sandboxes].map((one) => one.template_id));
+  const ids = new Set([...jobs, ...templates, ...sandboxes].map((filter) => filter.template_id));
   for (const { snapshot_id } of snapshots) ids.add(snapshot_id);
   const secrets = [
     ...listSecrets(loaded, environment),

@@ -73,9 +73,9 @@ export function listSecrets(loaded: LoadedConfig | undefined, environment: Envir
     if (/_HEADERS$/.test(name)) return value.split(",").map((pair) => pair.replace(/^.*?=/, ""));
     return /(TOKEN|SECRET|PASSWORD|KEY|JOIN)$/i.test(name) ? [value] : [];
   });
-  const whole = [...ofKeys, ...ofVariables].filter((one) => typeof one === "string");
+  const whole = [...ofKeys, ...ofVariables].filter((secret) => typeof secret === "string");
   const passwords = [...whole, ...Object.values(environment)].flatMap(
     (value = "") => /^(?:\w+:\/\/)?[^:/]*:(.+)@/.exec(value)?.[1] ?? [],
   );
-  return [...whole, ...passwords].flatMap((one) => [one, unescape(one)]);
+  return [...whole, ...passwords].flatMap((secret) => [secret, unescape(secret)]);
 }

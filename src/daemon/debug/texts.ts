@@ -47,16 +47,16 @@ export const redactPatterns: CleanText = (text) =>
  * @param includeOutput false cuts a text where it may begin to quote a program
  */
 export function createCleanText(secrets: Iterable<string>, includeOutput = false): CleanText {
-  const forms = [...secrets].flatMap((one) => [
-    ...one.split("\n").map((line) => line.trim()),
-    JSON.stringify(one).slice(1, -1),
+  const forms = [...secrets].flatMap((secret) => [
+    ...secret.split("\n").map((line) => line.trim()),
+    JSON.stringify(secret).slice(1, -1),
   ]);
   const known = [...new Set(forms)]
-    .filter((one) => one.length >= MIN_LENGTH)
+    .filter((text) => text.length >= MIN_LENGTH)
     // A value may be a part of another.
     .sort((a, b) => b.length - a.length);
   return (text) => {
-    const rest = known.reduce((all, one) => all.replaceAll(one, REDACTED), text);
+    const rest = known.reduce((all, text) => all.replaceAll(text, REDACTED), text);
     const short =
       rest.length > MAX_CHARACTERS
         ? `${rest.slice(0, rest.lastIndexOf(" ", MAX_CHARACTERS) + 1)}…`

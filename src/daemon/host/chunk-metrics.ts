@@ -53,21 +53,21 @@ export function countChunks(registry: Registry, prefix: string): ChunkMetrics {
         this.set(packs === undefined ? 0 : pick(packs));
       },
     });
-  packGauge("bytes", "Space that the packs of held images take", (one) => one.bytes);
-  packGauge("unused_bytes", "Space in packs that no image needs", (one) => one.unused_bytes);
+  packGauge("bytes", "Space that the packs of held images take", (packs) => packs.bytes);
+  packGauge("unused_bytes", "Space in packs that no image needs", (packs) => packs.unused_bytes);
   packGauge(
     "unshared_bytes",
     "What the images in packs would take as whole files",
-    (one) => one.unshared_bytes,
+    (packs) => packs.unshared_bytes,
   );
-  packGauge("images", "Images that this node holds in packs", (one) => one.images);
+  packGauge("images", "Images that this node holds in packs", (packs) => packs.images);
   packGauge(
     "dropped_images",
     "Pulled images that were dropped for space, and that this node does not hold",
-    (one) => one.dropped_images ?? 0,
+    (packs) => packs.dropped_images ?? 0,
   );
-  packGauge("collection_failing", "1 while unused chunks cannot be removed", (one) =>
-    Number(one.problem !== undefined),
+  packGauge("collection_failing", "1 while unused chunks cannot be removed", (packs) =>
+    Number(packs.problem !== undefined),
   );
   const fetched = new Counter({
     name: `${prefix}chunk_fetched_bytes_total`,

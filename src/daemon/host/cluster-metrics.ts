@@ -154,10 +154,10 @@ const GAUGES: readonly Meter[] = [
     labels: ["type"],
     read({ members }) {
       const reports = members.config()?.losses ?? [];
-      const counts = reports.map((one) =>
-        isAcceptedLoss(one) ? { accepted: one.counts["sandbox"] ?? 0 } : one.counts,
+      const counts = reports.map((report) =>
+        isAcceptedLoss(report) ? { accepted: report.counts["sandbox"] ?? 0 } : report.counts,
       );
-      const total = (kind: string) => counts.reduce((sum, one) => sum + (one[kind] ?? 0), 0);
+      const total = (kind: string) => counts.reduce((sum, count) => sum + (count[kind] ?? 0), 0);
       return [...LOST_KINDS, "accepted"].map((kind) => [{ type: kind }, total(kind)]);
     },
   },

@@ -69,7 +69,10 @@ function listMemberHosts(catalog: Pick<Catalog, "list">, config: Config): string
     ...members.flatMap(({ addresses }) => addresses),
     ...nodes.flatMap((node) => node.p2p_addresses ?? []),
   ];
-  return [...multiaddrs.map((one) => one.split("/")[2] ?? ""), ...nodes.map((one) => one.node_ip)];
+  return [
+    ...multiaddrs.map((multiaddr) => multiaddr.split("/")[2] ?? ""),
+    ...nodes.map((node) => node.node_ip),
+  ];
 }
 
 export interface NodeNetworkDeps {
@@ -145,7 +148,7 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
 
   #readInterfaces(): void {
     try {
-      const all = Object.values(networkInterfaces()).flatMap((one) => one ?? []);
+      const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? []);
       this.#interfaces = all.map(({ address }) => address);
       this.#attached = listAttachedNetworks();
     } catch {
@@ -156,11 +159,11 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
   /** @returns the members' names */
   #update(): string[] {
     const members = [...new Set(listMemberHosts(this.#deps.catalog, this.#deps.config))];
-    const names = members.filter((one) => one !== "" && isIP(one) === 0);
+    const names = members.filter((member) => member !== "" && isIP(member) === 0);
     this.#readInterfaces();
     const all = [
       ...this.#interfaces,
-      ...members.filter((one) => isIP(one) !== 0),
+      ...members.filter((member) => isIP(member) !== 0),
       ...names.flatMap((name) => this.#names.get(name)?.addresses ?? []),
     ];
     const hosts = [...new Set(all)].sort();

@@ -288,11 +288,13 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
     const all = services.sandboxes.listLocal();
     for (const status of SANDBOX_STATUSES) {
       if (status !== "DELETED")
-        it.set({ status }, all.filter((one) => one.status === status).length);
+        it.set({ status }, all.filter((sandbox) => sandbox.status === status).length);
     }
   });
   gauge("sandboxes_asleep", "RUNNING sandboxes on this host that sleep", [], (it) =>
-    it.set(services.sandboxes.listLocal().filter((one) => one.asleep_since !== undefined).length),
+    it.set(
+      services.sandboxes.listLocal().filter((sandbox) => sandbox.asleep_since !== undefined).length,
+    ),
   );
   gauge(
     "sandboxes_waiting_for_memory",

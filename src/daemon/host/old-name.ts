@@ -29,12 +29,14 @@ const resolvePath = (path: string): Promise<string | undefined> =>
   realpath(path).catch(() => undefined);
 
 async function findLinkLocation({ called, path }: CalledProgram): Promise<LinkLocation> {
-  const folders = [...path.split(":"), ...SERVICE_PATH.split(":")].filter((one) => one !== "");
+  const folders = [...path.split(":"), ...SERVICE_PATH.split(":")].filter(
+    (folder) => folder !== "",
+  );
   const real = await resolvePath(called);
   const found = basename(called) === OWN_NAME ? [called] : [];
   for (const folder of folders) {
-    const one = join(folder, OWN_NAME);
-    if (real !== undefined && (await resolvePath(one)) === real) found.push(one);
+    const path = join(folder, OWN_NAME);
+    if (real !== undefined && (await resolvePath(path)) === real) found.push(path);
   }
   const program = found[0] ?? called;
   const folder = dirname(program);

@@ -42,8 +42,8 @@ export function countWebhooks(registry: Registry, prefix: string): WebhookMetric
       registers,
       collect() {
         this.reset();
-        for (const [scope, ofScope] of groupBy(backlog(), (one) => one.scope)) {
-          for (const [webhook, all] of groupBy(ofScope, (one) => toLabel(one.webhook))) {
+        for (const [scope, ofScope] of groupBy(backlog(), (backlog) => backlog.scope)) {
+          for (const [webhook, all] of groupBy(ofScope, (backlog) => toLabel(backlog.webhook))) {
             this.labels(webhook, scope).set(read(all));
           }
         }

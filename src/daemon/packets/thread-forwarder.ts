@@ -138,7 +138,8 @@ export class ThreadForwarder implements PacketForwarder {
     const own: MainMethods = {
       onWaiting: (sandboxId) => this.#client?.onWaiting(sandboxId),
       onOutbound: (batch) => {
-        for (const one of batch) this.#client?.onOutbound(one.nodeId, one.networkId, one.packet);
+        for (const packet of batch)
+          this.#client?.onOutbound(packet.nodeId, packet.networkId, packet.packet);
       },
     };
     link.serve(own);

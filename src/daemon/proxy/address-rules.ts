@@ -40,7 +40,7 @@ export interface Target {
 }
 
 export const isPublicAddress = (address: string): boolean =>
-  parseNetworks([address]).some((one) => !isWithinAny(one, NOT_PUBLIC));
+  parseNetworks([address]).some((network) => !isWithinAny(network, NOT_PUBLIC));
 
 /** Whether a rule about that network, with that verdict, applies to the destination. */
 type NetworkMatch = (outer: Network, verdict: number) => boolean;
@@ -100,7 +100,7 @@ export const allowsAllNames = (guest: GuestNetwork | undefined, port: number): b
 /** The node's own denials of hosts, and of special and attached networks, are left to its proxy. */
 const deniesSomePublic: NetworkMatch = (outer, verdict) =>
   ![VERDICTS.pass, VERDICTS.host, VERDICTS.notPublic, VERDICTS.attached].some(
-    (one) => one === verdict,
+    (code) => code === verdict,
   ) && !isWithinAny(outer, NOT_PUBLIC);
 
 /**
@@ -122,10 +122,10 @@ export function findNameRefusal(
   const isListed = node.allow
     .flatMap((text) => parseDestination(text) ?? [])
     .some(
-      (one) =>
-        "domain" in one &&
-        isOfDomain(name, one.domain.toLowerCase()) &&
-        (one.port ?? port) === port,
+      (rule) =>
+        "domain" in rule &&
+        isOfDomain(name, rule.domain.toLowerCase()) &&
+        (rule.port ?? port) === port,
     );
   // A name may lead the proxy into its own network, where other ports have services without a login.
   const isUsual = mayBePublicName(name) && Object.values<number>(HTTP_PORTS).includes(port);
@@ -137,7 +137,9 @@ export function findNameRefusal(
 const listsLoopbackPort = ({ allow, subnet }: NodeNetwork, port: number): boolean =>
   allow
     .flatMap((text) => parseDestination(text) ?? [])
-    .some((one) => one.port === port && "network" in one && isHostLoopback(one.network, subnet));
+    .some(
+      (rule) => rule.port === port && "network" in rule && isHostLoopback(rule.network, subnet),
+    );
 
 export function createAddressCheck(
   node: NodeNetwork,

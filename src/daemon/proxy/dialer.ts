@@ -59,7 +59,7 @@ export interface ConnectOptions {
 
 function findNodeProxy(server: AllowedServer, node: NodeNetwork): UpstreamProxy | undefined {
   const { host, port, addresses } = server;
-  const isExcepted = (one: string) => bypassesProxy(node.proxyExceptions ?? [], one, port);
+  const isExcepted = (address: string) => bypassesProxy(node.proxyExceptions ?? [], address, port);
   const isDirect = !addresses.every(isPublicAddress) || [host, ...addresses].some(isExcepted);
   return node.proxy === undefined || isDirect ? undefined : { url: node.proxy };
 }

@@ -64,7 +64,7 @@ export class ProxyExchange {
     const policy = await readPolicy();
     const named = [headers[":authority"] ?? [], headers["host"] ?? []]
       .flat()
-      .map((one) => splitHostPort(String(one)));
+      .map((authority) => splitHostPort(String(authority)));
     // A server with many customers would give the secret to the customer that Host names.
     if (
       named.length === 0 ||
@@ -80,16 +80,16 @@ export class ProxyExchange {
     const rule = applyRules(this.#entry, rules);
     const referenced = rules.flatMap(listSecretReferences);
     const secrets = policy.secrets.filter(
-      (one) =>
-        isBoundTo(one, origin) ||
-        (one.hosts.length === 0 && referenced.includes(one.name.toLowerCase())),
+      (secret) =>
+        isBoundTo(secret, origin) ||
+        (secret.hosts.length === 0 && referenced.includes(secret.name.toLowerCase())),
     );
     // Also in requests without a secret, because a server may show what an earlier request sent.
     const ofHost = policy.secrets.filter(({ hosts }) =>
-      hosts.some((one) => isOfDomain(origin.host, splitHostPort(one).host)),
+      hosts.some((host) => isOfDomain(origin.host, splitHostPort(host).host)),
     );
     for (const { value } of new Set([...secrets, ...ofHost])) this.#filter.values.add(value);
-    for (const value of rules.flatMap((one) => one.hidden_values ?? []))
+    for (const value of rules.flatMap((rule) => rule.hidden_values ?? []))
       this.#filter.values.add(value);
     // The response to TRACE is the request.
     if (origin.scheme === "http" || method.toUpperCase() === "TRACE")
@@ -175,7 +175,7 @@ export class ProxyExchange {
 
   #renderHeaders(rule: HttpRule | undefined, secrets: readonly OpenedSecret[]): HeaderFields {
     const render = (_reference: string, name: string): string => {
-      const secret = secrets.find((one) => one.name.toLowerCase() === name.toLowerCase());
+      const secret = secrets.find((secret) => secret.name.toLowerCase() === name.toLowerCase());
       if (secret !== undefined) return this.#use(secret);
       throw new AppError("forbidden", `the secret ${name} is deleted, or is not for this host`);
     };

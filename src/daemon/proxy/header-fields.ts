@@ -16,7 +16,7 @@ export const mapValues = (
       typeof value === "string"
         ? change(value, name)
         : Array.isArray(value)
-          ? value.map((one) => change(one, name))
+          ? value.map((text) => change(text, name))
           : value,
     ]),
   );

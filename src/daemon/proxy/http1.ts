@@ -94,7 +94,7 @@ function restoreCase(headers: HeaderFields, { rawHeaders }: IncomingMessage): He
 
 export function formatHead(status: string, headers: HeaderFields): Buffer {
   const lines = Object.entries(headers).flatMap(([name, value = []]) =>
-    [value].flat().map((one) => `${name}: ${one}\r\n`),
+    [value].flat().map((item) => `${name}: ${item}\r\n`),
   );
   return Buffer.from(`HTTP/1.1 ${status}\r\n${lines.join("")}\r\n`, "latin1");
 }
@@ -224,7 +224,7 @@ class Http1Relay {
     const [response, server, head] = await new Promise<[IncomingMessage, Socket?, Buffer?]>(
       (resolve, reject) => {
         sent
-          .once("response", (one) => resolve([one]))
+          .once("response", (message) => resolve([message]))
           .once("upgrade", (...all) => resolve(all))
           .on("error", reject)
           .end();

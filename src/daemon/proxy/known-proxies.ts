@@ -8,7 +8,9 @@ export const OWN_PROXY_USE =
 
 const isOfThisHost = (address: string): boolean =>
   classifyAddress(address) === "loopback" ||
-  Object.values(networkInterfaces()).some((all) => all?.some((one) => one.address === address));
+  Object.values(networkInterfaces()).some((all) =>
+    all?.some((networkInterface) => networkInterface.address === address),
+  );
 
 /** A proxy whose name has no address at the moment counts as any server with its port. */
 export async function isProxy(
@@ -22,7 +24,8 @@ export async function isProxy(
     if (host === server.host || addresses === undefined) return true;
     // A proxy on this host may listen at all of its addresses.
     const isLocal = addresses.some(isOfThisHost);
-    const isSame = (one: string) => isAddressIn(one, addresses) || (isLocal && isOfThisHost(one));
+    const isSame = (address: string) =>
+      isAddressIn(address, addresses) || (isLocal && isOfThisHost(address));
     if (server.addresses.some(isSame)) return true;
   }
   return false;

@@ -74,8 +74,8 @@ const fold = (bytes: string): string =>
 
 function readPattern(pattern: string, steps: readonly Step[]): string[][] {
   const bytes = toByteString(pattern).replaceAll("*", WILDCARD);
-  return listReadings(bytes, steps, MAX_PATTERN_READINGS).readings.map((one) =>
-    one.split(WILDCARD),
+  return listReadings(bytes, steps, MAX_PATTERN_READINGS).readings.map((reading) =>
+    reading.split(WILDCARD),
   );
 }
 
@@ -92,8 +92,8 @@ export class RequestPath {
     this.#path = path;
     this.#readings = readings;
     this.#isComplete = isComplete;
-    this.#folded = readings.map(fold).flatMap((one) => {
-      const bare = one.endsWith("/") ? one.slice(0, -1) : one;
+    this.#folded = readings.map(fold).flatMap((path) => {
+      const bare = path.endsWith("/") ? path.slice(0, -1) : path;
       return [bare, `${bare}/`];
     });
   }
@@ -105,8 +105,8 @@ export class RequestPath {
       readPattern(pattern, SPELLING_STEPS).some((parts) => {
         const folded = parts.map(fold);
         return (
-          this.#readings.some((one) => matchesParts(parts, one)) ||
-          this.#folded.some((one) => matchesParts(folded, one))
+          this.#readings.some((reading) => matchesParts(parts, reading)) ||
+          this.#folded.some((pattern) => matchesParts(folded, pattern))
         );
       })
     );
@@ -121,6 +121,6 @@ export class RequestPath {
     const later = parts.slice(1).map(keepSlashes);
     if (later.length > 0 && !matchesParts(["", ...later], keepSlashes(this.#path))) return false;
     const patterns = readPattern(pattern, STEPS);
-    return this.#readings.every((one) => patterns.some((each) => matchesParts(each, one)));
+    return this.#readings.every((reading) => patterns.some((each) => matchesParts(each, reading)));
   }
 }

@@ -90,7 +90,8 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     const policy = await this.#clients?.findPolicy(guestId);
     if (policy === undefined) throw new AppError("sandbox_not_found");
     const node = this.#deps.nodeNetwork.current();
-    const { subnet } = [...this.#filters.values()].find((one) => one.guestId === guestId) ?? node;
+    const { subnet } =
+      [...this.#filters.values()].find((filter) => filter.guestId === guestId) ?? node;
     return this.#start(this.#first).check({ ...policy, node, subnet }, request);
   }
 
@@ -126,8 +127,8 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
    * later guests, so that no guest waits for it.
    */
   #chooseSlot(): Slot {
-    const slot = this.#slots.reduce((best, one) =>
-      one.thread?.isListening === true && one.tokens.size < best.tokens.size ? one : best,
+    const slot = this.#slots.reduce((best, slot) =>
+      slot.thread?.isListening === true && slot.tokens.size < best.tokens.size ? slot : best,
     );
     const next = this.#slots.find(({ thread }) => thread?.isListening !== true);
     if (slot.tokens.size > 0 && next !== undefined && !this.#isClosed) this.#start(next);

@@ -100,7 +100,7 @@ export async function checkRequest(
   const { host, port } = origin;
   const { node, redirectedPorts = [] } = policy;
   const isRedirected =
-    node.proxy !== undefined || redirectedPorts.some((one) => one === 0 || one === port);
+    node.proxy !== undefined || redirectedPorts.some((other) => other === 0 || other === port);
   const isRead = isRedirected && (isHttpPort(policy, port) || port === HTTP_PORTS.https);
   if (isRead && !isDomain(host) && hasDenials(policy) && isHttpPort(policy, port)) {
     const reason = `with rules that deny, a connection to port ${port} must name its host`;

@@ -109,7 +109,9 @@ export function createBucketWork(
     repairAfterMs,
   });
   const findUnused = async (all: readonly BucketEntry[]) => {
-    const found = sources.map((one) => one.findUnused(all.filter(({ kind }) => kind === one.kind)));
+    const found = sources.map((source) =>
+      source.findUnused(all.filter(({ kind }) => kind === source.kind)),
+    );
     return new Map((await Promise.all(found)).flat());
   };
   const worker = createBucketWorker({

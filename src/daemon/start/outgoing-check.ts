@@ -38,7 +38,7 @@ async function checkFile(check: string, path: string, now: number): Promise<Find
     +from > now
       ? `${name} is not valid before ${from.toISOString()}`
       : `${name} ${+until > now ? "is valid until" : "has expired at"} ${until.toISOString()}`;
-  const doubtful = all.filter((one) => !lasting.includes(one));
+  const doubtful = all.filter((certificate) => !lasting.includes(certificate));
   const [first = "", ...others] = (doubtful.length > 0 ? doubtful : all).map(describe);
   const detail = `${path}: ${first}${others.length > 0 ? `, and ${others.length} more` : ""}`;
   if (doubtful.length === 0) return { check, result: "ok", detail };

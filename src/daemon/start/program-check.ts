@@ -29,9 +29,11 @@ async function checkPrograms({
 }: ProgramCheckDeps): Promise<Finding[]> {
   const architectures = listOwnArchitectures(config.architectures, "qemu");
   const results = await Promise.allSettled(architectures.map(findInstalledQemu));
-  const installed = results.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
-  const failures = results.flatMap((one) =>
-    one.status === "rejected" ? toUnknown("QEMU", one.reason) : [],
+  const installed = results.flatMap((result) =>
+    result.status === "fulfilled" ? result.value : [],
+  );
+  const failures = results.flatMap((result) =>
+    result.status === "rejected" ? toUnknown("QEMU", result.reason) : [],
   );
   // Without its QEMU, a sandbox that is paused on this advice would not resume.
   if (failures.length > 0) return [...versionFindings(installed), ...failures];

@@ -98,9 +98,11 @@ async function checkProxy(
   );
   if (fatal !== undefined) return describeFailure(fatal, subject, route);
   const isRefused = errors.some(
-    (one) => one instanceof ProxyError && one.proxyStatus === FORBIDDEN,
+    (error) => error instanceof ProxyError && error.proxyStatus === FORBIDDEN,
   );
-  const isSilent = errors.every((one) => !(one instanceof ProxyError) || one.failure === "silent");
+  const isSilent = errors.every(
+    (error) => !(error instanceof ProxyError) || error.failure === "silent",
+  );
   if (!(isRefused || isSilent) || (await hasWorked))
     return { check, result: "ok", detail: `${subject} takes requests (setting: ${proxy.setting})` };
   return {
@@ -133,7 +135,7 @@ export async function checkProxies(
 ): Promise<Finding[]> {
   const proxies = readProxies(config, environment);
   const ofGuests = findGuestProxy(config);
-  const all = [ofGuests, proxies?.https, proxies?.http].flatMap((one) => one ?? []);
+  const all = [ofGuests, proxies?.https, proxies?.http].flatMap((proxy) => proxy ?? []);
   if (all.length === 0 && named === undefined) return [];
   try {
     all.forEach(assertUsable);
@@ -166,8 +168,10 @@ export async function checkProxies(
       ({ result }, at) => result === "ok" && requests[at]?.route.proxy?.url === url,
     );
   const distinct = all.filter(
-    (one, index) => all.findIndex(({ url }) => url === one.url) === index,
+    (proxy, index) => all.findIndex(({ url }) => url === proxy.url) === index,
   );
-  const own = distinct.map((one) => checkProxy(one, toRoute(one).secureContext, hasWorked(one)));
+  const own = distinct.map((proxy) =>
+    checkProxy(proxy, toRoute(proxy).secureContext, hasWorked(proxy)),
+  );
   return [...(await Promise.all(own)), ...(await servers)];
 }

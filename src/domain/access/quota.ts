@@ -51,7 +51,7 @@ export const toAmounts = (read: (resource: Resource) => number | undefined): Amo
   Object.fromEntries(RESOURCES.map((resource) => [resource, read(resource) ?? 0])) as Amounts;
 
 export const sumAmounts = (all: readonly Partial<Amounts>[]): Amounts =>
-  toAmounts((resource) => all.reduce((sum, one) => sum + (one[resource] ?? 0), 0));
+  toAmounts((resource) => all.reduce((sum, amounts) => sum + (amounts[resource] ?? 0), 0));
 
 export const findLimit = (quota: Quota, resource: Resource): number | undefined =>
   quota[`max_${resource}`] ?? undefined;

@@ -67,7 +67,7 @@ const mayRunOwner = (caller: Caller, template: Shareable): boolean =>
 export function mayRun(caller: Caller, template: NamedTemplate): boolean {
   const { templates: patterns = [], project } = caller;
   const names = template.names.map((name) => nameWithin(project, name));
-  const isListed = names.some((name) => patterns.some((one) => matchesPattern(one, name)));
+  const isListed = names.some((name) => patterns.some((pattern) => matchesPattern(pattern, name)));
   return isListed && mayRunOwner(caller, template);
 }
 

@@ -81,5 +81,7 @@ export function classifyAddress(text: string): AddressClass | undefined {
 /** Whether the address is in one of the networks, such as those that an operator has allowed. */
 export function isAddressIn(text: string, networks: readonly string[]): boolean {
   const address = parseAddress(text);
-  return address !== undefined && parseNetworks(networks).some((one) => isWithin(address, one));
+  return (
+    address !== undefined && parseNetworks(networks).some((network) => isWithin(address, network))
+  );
 }

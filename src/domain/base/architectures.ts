@@ -54,8 +54,8 @@ export function parseArchitecture(text: string): string | undefined {
     .toLowerCase()
     .replace(/^linux\//, "")
     .replace(/(?<=amd64|x86.64)\/v1$|(?<=arm64|aarch64)\/v8$/, "");
-  return Object.entries(ARCHITECTURES).find(([key, one]) =>
-    [key, one.uname, one.node, one.programSuffix].includes(name),
+  return Object.entries(ARCHITECTURES).find(([key, architecture]) =>
+    [key, architecture.uname, architecture.node, architecture.programSuffix].includes(name),
   )?.[0];
 }
 
@@ -124,8 +124,8 @@ export function formatArchitectures(template: WithVariants): string {
   const { architecture = "", variants } = template;
   if (variants === undefined) return architecture;
   const others = variants.map(
-    (one) =>
-      `${one.architecture} (${one.status}: ${one.status.endsWith("READY") ? one.template_id : (one.error ?? one.template_id)})`,
+    (variant) =>
+      `${variant.architecture} (${variant.status}: ${variant.status.endsWith("READY") ? variant.template_id : (variant.error ?? variant.template_id)})`,
   );
   return [getArchitecture(template), ...others].join(", ");
 }

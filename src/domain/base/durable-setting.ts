@@ -30,10 +30,12 @@ export function durableFields(...sources: readonly (DurableSetting | undefined)[
   durable?: boolean;
   checkpoint_every_s?: number;
 } {
-  const durable = sources.map((one) => one?.durable).find((one) => typeof one === "boolean");
+  const durable = sources
+    .map((source) => source?.durable)
+    .find((source) => typeof source === "boolean");
   const seconds = sources
-    .map((one) => one?.checkpoint_every_s)
-    .find((one) => typeof one === "number");
+    .map((source) => source?.checkpoint_every_s)
+    .find((source) => typeof source === "number");
   return {
     ...(durable !== undefined && { durable }),
     ...(seconds !== undefined && { checkpoint_every_s: seconds }),

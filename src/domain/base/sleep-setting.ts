@@ -20,6 +20,8 @@ export interface SleepSetting {
 export function sleepField(...sources: readonly (SleepSetting | undefined)[]): {
   sleep_after_s?: number;
 } {
-  const seconds = sources.map((one) => one?.sleep_after_s).find((one) => typeof one === "number");
+  const seconds = sources
+    .map((source) => source?.sleep_after_s)
+    .find((source) => typeof source === "number");
   return seconds === undefined ? {} : { sleep_after_s: seconds };
 }

@@ -11,7 +11,7 @@ export function knownStatus<S extends string>(
 ): S | undefined {
   const wanted = text?.trim().toUpperCase() ?? "";
   if (wanted === "") return undefined;
-  const found = known.find((one) => one === wanted);
+  const found = known.find((status) => status === wanted);
   if (found !== undefined) return found;
   const detail = `${JSON.stringify(text)} is unknown: give one of ${known.join(", ")}`;
   throw invalidField("/status", detail);

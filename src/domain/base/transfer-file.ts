@@ -39,10 +39,10 @@ export function findSimilarFiles<File extends TransferFile>(
   earlier: readonly File[],
 ): File[] {
   const staying = new Set(all.map(({ digest }) => digest));
-  const isSimilar = (one: File): boolean =>
+  const isSimilar = (otherFile: File): boolean =>
     file.series === undefined
-      ? one.name === file.name
-      : one.series === file.series &&
-        (one.size_bytes <= file.size_bytes || !staying.has(one.digest));
-  return [...new Map(earlier.filter(isSimilar).map((one) => [one.digest, one])).values()];
+      ? otherFile.name === file.name
+      : otherFile.series === file.series &&
+        (otherFile.size_bytes <= file.size_bytes || !staying.has(otherFile.digest));
+  return [...new Map(earlier.filter(isSimilar).map((file) => [file.digest, file])).values()];
 }

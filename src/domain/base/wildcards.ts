@@ -41,7 +41,7 @@ export function matchEnds(
     spend?.(reached.size);
     offsets = [...reached];
   }
-  return offsets.sort((one, other) => one - other);
+  return offsets.sort((offset, other) => offset - other);
 }
 
 export interface Wildcards {

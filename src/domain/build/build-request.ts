@@ -67,7 +67,7 @@ type WithStages = Pick<BuildTemplateRequest, "stages" | "variants">;
 /** Lists the stages of every architecture. */
 export const listAllStages = ({ stages, variants = {} }: WithStages): BuildStage[] => [
   ...stages,
-  ...Object.values(variants).flatMap((one) => one.stages),
+  ...Object.values(variants).flatMap((variant) => variant.stages),
 ];
 
 /** Changes the stages of every architecture. */
@@ -76,7 +76,7 @@ export function mapStages<Build extends WithStages>(
   change: (stage: BuildStage) => BuildStage,
 ): Build {
   const variants = Object.entries(build.variants ?? {}).map(
-    ([name, one]) => [name, mapStages(one, change)] as const,
+    ([name, stage]) => [name, mapStages(stage, change)] as const,
   );
   return {
     ...build,
@@ -113,7 +113,7 @@ function* stageProblems(stages: readonly BuildStage[], index: number): Generator
   if (stage === undefined) return;
   const pointer = `/stages/${index}`;
   const unknown = (name: string) => `names no earlier stage: ${JSON.stringify(name)}`;
-  const parents = [stage.image, stage.template, stage.stage].filter((one) => one !== undefined);
+  const parents = [stage.image, stage.template, stage.stage].filter((stage) => stage !== undefined);
   if (parents.length !== 1) {
     yield { pointer, detail: "must have exactly one of image, template and stage" };
   }
@@ -172,7 +172,9 @@ export function assertBuild(request: BuildTemplateRequest): void {
   const problems: FieldProblem[] = stages.flatMap((_, index) => [...stageProblems(stages, index)]);
   for (const [name, variant] of Object.entries(request.variants ?? {})) {
     const own = variant.stages.flatMap((_, index) => [...stageProblems(variant.stages, index)]);
-    problems.push(...own.map((one) => ({ ...one, pointer: `/variants/${name}${one.pointer}` })));
+    problems.push(
+      ...own.map((problem) => ({ ...problem, pointer: `/variants/${name}${problem.pointer}` })),
+    );
     if (request.platform === undefined)
       problems.push({ pointer: "/variants", detail: "needs platform" });
   }
@@ -238,10 +240,10 @@ export function withBuildNetworks(
 export function neededStages({ stages }: Pick<BuildTemplateRequest, "stages">): number[] {
   const needed = new Set([stages.length - 1]);
   for (let at = stages.length - 1; at >= 0; at--) {
-    const one = stages[at];
-    if (one === undefined || !needed.has(at)) continue;
-    const copied = one.steps.map((step) => (step.type === "copy" ? step.stage : undefined));
-    for (const name of [one.stage, ...copied]) {
+    const stage = stages[at];
+    if (stage === undefined || !needed.has(at)) continue;
+    const copied = stage.steps.map((step) => (step.type === "copy" ? step.stage : undefined));
+    for (const name of [stage.stage, ...copied]) {
       const found = name === undefined ? undefined : findStage(stages, name, at);
       if (found !== undefined) needed.add(found);
     }

@@ -120,10 +120,12 @@ export function planSelections(
   selections: readonly CopySelection[],
   { to, isFolder, exclude = NOTHING }: CopyTarget,
 ): CopyPlan {
-  const isInto = isFolder || selections.length > 1 || selections.some((one) => one.isFolder);
+  const isInto =
+    isFolder || selections.length > 1 || selections.some((selection) => selection.isFolder);
   const root = to.slice(1);
   const bySource = new Map<string, CopySelection[]>();
-  for (const one of selections) bySource.set(one.from, [...(bySource.get(one.from) ?? []), one]);
+  for (const selection of selections)
+    bySource.set(selection.from, [...(bySource.get(selection.from) ?? []), selection]);
   return {
     targets(name) {
       const clean = cleanName(name);
@@ -131,10 +133,11 @@ export function planSelections(
       const found = new Set<string>();
       for (let at = clean.length; ; at = Math.max(0, clean.lastIndexOf("/", at - 1))) {
         const inside = clean.slice(at === 0 ? 0 : at + 1);
-        for (const one of bySource.get(clean.slice(0, at)) ?? []) {
-          const path = joinPath(one.name, inside);
+        for (const selection of bySource.get(clean.slice(0, at)) ?? []) {
+          const path = joinPath(selection.name, inside);
           // The target folder is made before, so that an existing one keeps its owner and mode.
-          if (path === "" || (inside !== "" && !one.isFolder) || exclude.ignores(path)) continue;
+          if (path === "" || (inside !== "" && !selection.isFolder) || exclude.ignores(path))
+            continue;
           found.add(isInto ? joinPath(root, path) : root);
         }
         if (at === 0) return [...found];

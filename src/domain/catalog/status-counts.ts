@@ -43,7 +43,7 @@ export class StatusCounts {
       entry.kind === "replica" ? replicaState(entry.value as EntryValues["replica"]) : value.status;
     const field = GROUP_FIELDS[entry.kind as CountedKind];
     const group = (field && value[field]) ?? "";
-    let total = totals.find((one) => one.status === status && one.group === group);
+    let total = totals.find((total) => total.status === status && total.group === group);
     if (total === undefined) totals.push((total = { status, group, count: 0, bytes: 0 }));
     total.count += by;
     if (entry.kind === "artifact") total.bytes += by * (value.ext4_size_bytes ?? 0);

@@ -21,12 +21,12 @@ export function addLoss(reports: readonly LossReport[], report: LossReport): Los
     .toReversed()
     .sort((a, b) => Number(isAcceptedLoss(a)) - Number(isAcceptedLoss(b)));
   const kept = new Map<LossReport, LossReport>();
-  for (const one of ranked.slice(0, MAX_REPORTS)) {
-    const items = one.items.slice(0, left);
+  for (const report of ranked.slice(0, MAX_REPORTS)) {
+    const items = report.items.slice(0, left);
     left -= items.length;
-    kept.set(one, { ...one, items });
+    kept.set(report, { ...report, items });
   }
-  return all.flatMap((one) => kept.get(one) ?? []);
+  return all.flatMap((report) => kept.get(report) ?? []);
 }
 
 export const keptLosses = (reports: readonly LossReport[], nowMs: number): LossReport[] =>

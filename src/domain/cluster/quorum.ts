@@ -85,10 +85,10 @@ export function acceptStep(
 /** Picks the value that a proposer must continue from: the one with the highest ballot. */
 export function latestAccepted(responses: readonly Accepted[]): Accepted {
   return responses.reduce(
-    (best, one) =>
-      isHigher(one.ballot, best.ballot) ||
-      (isSameBallot(one.ballot, best.ballot) && one.version > best.version)
-        ? one
+    (best, response) =>
+      isHigher(response.ballot, best.ballot) ||
+      (isSameBallot(response.ballot, best.ballot) && response.version > best.version)
+        ? response
         : best,
     EMPTY_ROW.accepted,
   );

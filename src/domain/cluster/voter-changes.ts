@@ -89,7 +89,9 @@ export function changeVoters(
     return { ...config, voters: { number: number + 1, nodes: [...next], previous } };
   const leaving = previous.find((nodeId) => !next.includes(nodeId));
   const what = leaving === undefined ? "cannot add a voter" : `needs the vote of ${leaving}`;
-  const isAwaited = members.some((one) => next.includes(one.nodeId) && !one.isUp && !one.isLost);
+  const isAwaited = members.some(
+    (member) => next.includes(member.nodeId) && !member.isUp && !member.isLost,
+  );
   const hint = isAwaited
     ? "try again in half a minute: a voter that stays dead is then no obstacle"
     : "`templatecenter cluster status` shows dead members and broken links: repair or remove them";
@@ -137,7 +139,9 @@ function* proposeChanges(members: Candidates, current: Voters): Generator<Voters
   // Nodes must not undo each other's changes. A node that has just started knows of no lost member,
   // so only members that are up raise the number.
   const most = voterTarget(present.length);
-  const fewest = voterTarget(present.filter((one) => one.isUp || voters.includes(one)).length);
+  const fewest = voterTarget(
+    present.filter((candidate) => candidate.isUp || voters.includes(candidate)).length,
+  );
   if (voters.length > most) {
     yield withoutVoter(current, worst.nodeId);
     return;

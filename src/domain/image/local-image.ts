@@ -15,7 +15,7 @@ export function splitLocalImage(
   reference: string,
 ): { readonly kind: LocalImageKind; readonly rest: string } | undefined {
   const kinds = Object.keys(FORMS) as LocalImageKind[];
-  const kind = kinds.find((one) => reference.startsWith(`${one}:`));
+  const kind = kinds.find((kind) => reference.startsWith(`${kind}:`));
   return kind && { kind, rest: reference.slice(kind.length + 1) };
 }
 

@@ -91,19 +91,19 @@ export function spdxDocument(list: PackageList, artifact: ListedArtifact) {
     licenseDeclared: UNKNOWN,
     copyrightText: UNKNOWN,
   };
-  const packages = list.packages.map((one, index) => ({
+  const packages = list.packages.map((installedPackage, index) => ({
     SPDXID: packageId(index),
-    name: one.name,
-    versionInfo: one.version,
-    ...(one.source && {
-      sourceInfo: `built package from: ${one.source.name} ${one.source.version}`,
+    name: installedPackage.name,
+    versionInfo: installedPackage.version,
+    ...(installedPackage.source && {
+      sourceInfo: `built package from: ${installedPackage.source.name} ${installedPackage.source.version}`,
     }),
     ...common,
     externalRefs: [
       {
         referenceCategory: "PACKAGE-MANAGER",
         referenceType: "purl",
-        referenceLocator: packageUrl(one, list.distribution),
+        referenceLocator: packageUrl(installedPackage, list.distribution),
       },
     ],
   }));

@@ -13,8 +13,8 @@ import { largestObjectsText, largestProjectsText } from "../node/disk-users.ts";
 import { storageState } from "../node/storage-state.ts";
 
 type CompatSummary = TemplateCompatMatrix["summary"];
-const plural = (number: number, one: string): string =>
-  `${number} ${one}${number === 1 ? "" : "s"}`;
+const plural = (number: number, singular: string): string =>
+  `${number} ${singular}${number === 1 ? "" : "s"}`;
 
 /**
  * Reports templates and snapshots with stale replicas, from the summary of the compat matrix. Only
@@ -28,8 +28,8 @@ export function compatAttention(
   // The summary counts the nodes of both together.
   const isMixed = templates > 0 && snapshots > 0;
   const on = isMixed ? "" : ` on ${plural(rest.affected_nodes, "node")}`;
-  const stale = (number: number, one: string) =>
-    `${plural(number, one)} ${number === 1 ? "is" : "are"} stale`;
+  const stale = (number: number, singular: string) =>
+    `${plural(number, singular)} ${number === 1 ? "is" : "are"} stale`;
   const found: Attention[] = [];
   if (templates > 0) {
     found.push({
@@ -79,12 +79,12 @@ export function resnapshotAttention({ failure }: ResnapshotView, name = ""): rea
 
 /** Reports problems between members, such as clocks that differ. */
 export const warningAttention = ({ warnings }: ClusterView): readonly Attention[] =>
-  warnings.map((one) => ({
-    subject: one.node_id,
+  warnings.map((warning) => ({
+    subject: warning.node_id,
     kind: "cluster",
-    since: one.since,
-    why: one.detail,
-    next: one.advice,
+    since: warning.since,
+    why: warning.detail,
+    next: warning.advice,
   }));
 
 /** A node that joins a large catalog may differ from the others for this long. */
@@ -108,12 +108,12 @@ export function clusterAttention(view: ClusterView, now = Infinity): readonly At
     why: "the member does not respond",
     next: deadAdvice(member, view),
   }));
-  const differing = view.divergence.map((one): Attention => ({
-    subject: one.node_id,
+  const differing = view.divergence.map((divergence): Attention => ({
+    subject: divergence.node_id,
     kind: "cluster",
-    since: one.since,
-    ...(now - Date.parse(one.since) < MAX_SYNC_MS && { isPassing: true }),
-    why: `its records differ from those of ${view.node_id} ${differingOn(one)}`,
+    since: divergence.since,
+    ...(now - Date.parse(divergence.since) < MAX_SYNC_MS && { isPassing: true }),
+    why: `its records differ from those of ${view.node_id} ${differingOn(divergence)}`,
     next:
       "the nodes keep synchronizing; if it lasts, `templatecenter cluster refused` on both names " +
       "what they cannot read of each other",

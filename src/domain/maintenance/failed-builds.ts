@@ -67,21 +67,21 @@ export function failedBuilds(
   }
   const attention: Attention[] = [];
   const settled: Attention[] = [];
-  for (const { build, one } of failed) {
-    const job = findJob(one.job_id);
-    if (wasGivenUp(one, job)) continue;
+  for (const { build, one: template } of failed) {
+    const job = findJob(template.job_id);
+    if (wasGivenUp(template, job)) continue;
     const [key = ""] = buildKeys(build);
     const later = [usable.get(key), latest.get(key)].find(
       (other) => other !== undefined && other.created_at > build.created_at,
     );
-    const about = describe(build, one);
-    if (later === undefined && isCatchingUp(one))
+    const about = describe(build, template);
+    if (later === undefined && isCatchingUp(template))
       attention.push({
         ...about,
         next: "nodes are making their replicas; nothing has failed",
         isPassing: true,
       });
-    else if (later === undefined) attention.push({ ...about, next: adviceOn(one, job) });
+    else if (later === undefined) attention.push({ ...about, next: adviceOn(template, job) });
     else settled.push({ ...about, next: whyItNeedsNothing(later) });
   }
   return { attention, settled };
@@ -95,19 +95,20 @@ const isCatchingUp = ({ status, last_error, replicas }: TemplateInfo): boolean =
     replicas.every((replica) => replicaState(replica) !== "FAILED"));
 
 /** A build that somebody cancelled, and of which nothing is left. */
-const wasGivenUp = (one: TemplateInfo, job: ReturnType<FindJob>): boolean =>
-  job?.error_code === "job_cancelled" && one.replicas.length + one.desired_nodes.length === 0;
+const wasGivenUp = (template: TemplateInfo, job: ReturnType<FindJob>): boolean =>
+  job?.error_code === "job_cancelled" &&
+  template.replicas.length + template.desired_nodes.length === 0;
 
-function describe(build: Build, one: TemplateInfo): Omit<Attention, "next"> {
+function describe(build: Build, template: TemplateInfo): Omit<Attention, "next"> {
   const { template_id: subject, kind, project, display_name } = build;
   const name = display_name && qualifiedName(project, display_name);
-  const ready = one.replicas.filter(({ status }) => status === "READY").length;
+  const ready = template.replicas.filter(({ status }) => status === "READY").length;
   const why =
-    one.status === "PARTIALLY_READY" && one.on_demand !== true
-      ? `ready on ${ready} of ${one.desired_nodes.length} nodes` +
-        (one.last_error === "" ? "" : `; elsewhere: ${one.last_error}`)
-      : one.last_error || `no reason was recorded`;
-  return { subject, kind, since: one.updated_at, why, ...(name === "" ? {} : { name }) };
+    template.status === "PARTIALLY_READY" && template.on_demand !== true
+      ? `ready on ${ready} of ${template.desired_nodes.length} nodes` +
+        (template.last_error === "" ? "" : `; elsewhere: ${template.last_error}`)
+      : template.last_error || `no reason was recorded`;
+  return { subject, kind, since: template.updated_at, why, ...(name === "" ? {} : { name }) };
 }
 
 function whyItNeedsNothing({ template_id: id, status }: Build): string {
@@ -126,16 +127,16 @@ const OTHER_REQUEST: Readonly<Record<string, string>> = {
   guest_probe_failed: "check the port and path of the readiness probe: its log has the console",
 };
 
-function adviceOn(one: TemplateInfo, job: ReturnType<FindJob>): string {
-  const { template_id: id, kind, job_id, status } = one;
+function adviceOn(template: TemplateInfo, job: ReturnType<FindJob>): string {
+  const { template_id: id, kind, job_id, status } = template;
   if (kind === "snapshot") {
-    return one.replicas.some(({ kept }) => kept === true)
+    return template.replicas.some(({ kept }) => kept === true)
       ? "restore what it needs, such as a disk or a driver; it is checked every 30 s"
       : `take another one, and delete this: \`templatecenter snapshot delete ${id}\``;
   }
-  if (one.last_error === IMAGE_IS_LOST) {
+  if (template.last_error === IMAGE_IS_LOST) {
     // Only a converted image has a digest by which the cluster gets the same bytes again.
-    if (one.image_info.includes(" + steps ") || one.origin_sandbox_id !== "")
+    if (template.image_info.includes(" + steps ") || template.origin_sandbox_id !== "")
       return "start one of its holders; if none has an intact copy, restore it from a backup or make it anew";
     return `start one of its holders, or wait until it is built again: \`templatecenter job log ${job_id}\``;
   }
@@ -147,8 +148,8 @@ function adviceOn(one: TemplateInfo, job: ReturnType<FindJob>): string {
   if (change !== undefined) return `${change}, then create the template again; ${drop}`;
   const log = job === undefined ? "" : ` (\`templatecenter job log ${job_id}\`)`;
   // A failed commit has left nothing that a redo could use.
-  if (one.origin_sandbox_id !== "" && one.desired_nodes.length === 0) {
-    const commit = `templatecenter tpl commit ${one.origin_sandbox_id}`;
+  if (template.origin_sandbox_id !== "" && template.desired_nodes.length === 0) {
+    const commit = `templatecenter tpl commit ${template.origin_sandbox_id}`;
     return `fix the cause${log}, then: \`${commit}\`; ${drop}`;
   }
   return `fix the cause${log}, then: \`templatecenter tpl redo ${id}\`; ${drop}`;

@@ -158,11 +158,11 @@ export function clusterFindings(view: ClusterView): Finding[] {
     return [{ check: "cluster", result: "ok", detail: "this node is not in a cluster" }];
   }
   const findings = [quorumFinding(view), ...memberFindings(view), ...drainFindings(view)];
-  for (const one of view.divergence) {
+  for (const divergence of view.divergence) {
     findings.push({
       check: "agreement",
       result: "warn",
-      detail: `${one.node_id} and ${view.node_id} disagree ${differingOn(one)} since ${one.since}`,
+      detail: `${divergence.node_id} and ${view.node_id} disagree ${differingOn(divergence)} since ${divergence.since}`,
       fix: "the nodes keep comparing; `templatecenter cluster status` names the records",
     });
   }
@@ -308,13 +308,15 @@ export function orphansFinding({ orphans }: Pick<GcReport, "orphans">): Finding 
   const check = "orphans";
   const kept = orphans.filter(({ removed }) => !removed);
   if (kept.length === 0) return { check, result: "ok", detail: "no files without a record" };
-  const lasting = kept.filter((one) => one.kept !== undefined);
+  const lasting = kept.filter((orphan) => orphan.kept !== undefined);
   const [first] = lasting;
   if (first === undefined) {
     const detail = `${kept.length} without a record, see \`gc --dry-run\``;
     return { check, result: "ok", detail };
   }
-  const names = lasting.map((one) => `${one.folder}/${one.name} on ${one.node_id} (${one.kept})`);
+  const names = lasting.map(
+    (orphan) => `${orphan.folder}/${orphan.name} on ${orphan.node_id} (${orphan.kept})`,
+  );
   return {
     check,
     result: "warn",

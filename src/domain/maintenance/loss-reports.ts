@@ -87,7 +87,7 @@ export function findLoss(
   key: string,
 ): LossReport | undefined {
   const hasKey = ({ id, name = id, project }: LostItem): boolean =>
-    [id, name].some((one) => qualifiedName(project, one) === key) ||
+    [id, name].some((text) => qualifiedName(project, text) === key) ||
     (kind === "sandbox" && id === key);
   return reports.findLast(({ items }) =>
     items.some((item) => toLostKind(item) === kind && hasKey(item)),

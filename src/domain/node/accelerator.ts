@@ -20,7 +20,7 @@ export function findAccelerator(
 ): AcceleratorState | undefined {
   const { versions_extra, guest_support } =
     node.guest_support?.other_machines?.find(
-      (one) => findSavedArchitecture(one.versions_extra) === architecture,
+      (machine) => findSavedArchitecture(machine.versions_extra) === architecture,
     ) ?? node;
   if (guest_support?.waits_for_kvm === true) return "waiting";
   const name = versions_extra?.["accelerator"];

@@ -19,8 +19,8 @@ const TEXTS = {
 export const describeConsumers = (consumers: DiskConsumers | undefined) =>
   DISK_CONSUMERS.flatMap((kind) => {
     const { count = 0, bytes = 0 } = consumers?.[kind] ?? {};
-    const [one, many, command] = TEXTS[kind];
-    const text = `${formatBytes(bytes)} in ${count} ${count === 1 ? one : many}`;
+    const [singular, many, command] = TEXTS[kind];
+    const text = `${formatBytes(bytes)} in ${count} ${count === 1 ? singular : many}`;
     return count === 0 ? [] : [{ bytes, text, plural: many, command }];
   }).sort((a, b) => b.bytes - a.bytes);
 

@@ -29,16 +29,16 @@ export function chooseEvictions(
   bytes: number,
 ): EvictionCandidate[] {
   const inOrder = candidates
-    .filter((one) => one.bytes > 0)
+    .filter((candidate) => candidate.bytes > 0)
     .sort((a, b) => {
       if (a.kind !== b.kind) return a.kind === "unreferenced" ? -1 : 1;
       if (a.kind === "spare") return b.bytes - a.bytes;
       return a.sinceMs - b.sinceMs || b.bytes - a.bytes;
     });
   let freed = 0;
-  return inOrder.filter((one) => {
+  return inOrder.filter((candidate) => {
     if (freed >= bytes) return false;
-    freed += one.bytes;
+    freed += candidate.bytes;
     return true;
   });
 }

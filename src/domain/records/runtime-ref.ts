@@ -134,24 +134,24 @@ export function refreshRows(
   const rows = new Map<number, RuntimeRef>();
   const seen = new Set<number>();
   const bySandbox = groupBy(own, (ref) => ref.sandbox_id);
-  for (const one of observed) {
-    if (one.snapshot_id === "" || one.sandbox_id === "") continue;
-    const bound = (bySandbox.get(one.sandbox_id) ?? []).filter(
-      (ref) => isSameBinding(ref, one) && !seen.has(ref.id),
+  for (const observedRef of observed) {
+    if (observedRef.snapshot_id === "" || observedRef.sandbox_id === "") continue;
+    const bound = (bySandbox.get(observedRef.sandbox_id) ?? []).filter(
+      (ref) => isSameBinding(ref, observedRef) && !seen.has(ref.id),
     );
-    const same = bound.find((ref) => ref.snapshot_id === one.snapshot_id);
+    const same = bound.find((ref) => ref.snapshot_id === observedRef.snapshot_id);
     for (const ref of bound) {
       seen.add(ref.id);
       if (ref !== same) rows.set(ref.id, releaseRef(ref, RELEASE_REASONS.reconciled, context.now));
     }
     if (same === undefined) {
-      const made = newRef(one, context);
+      const made = newRef(observedRef, context);
       rows.set(made.id, made);
       continue;
     }
     rows.set(same.id, {
       ...same,
-      sandbox_gen: Math.max(same.sandbox_gen, one.sandbox_gen ?? 0),
+      sandbox_gen: Math.max(same.sandbox_gen, observedRef.sandbox_gen ?? 0),
       last_seen_at: context.now,
       last_error: "",
     });

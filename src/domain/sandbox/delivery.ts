@@ -171,7 +171,8 @@ function obstacle(state: DeliveryState, bound: Bound, node: NodeFact): AppError 
   if (reason !== undefined) {
     const canBoot = canBootSnapshot(bound, node);
     // Once no node can run its memory, its disk must still get copies and leave a drained node.
-    const hasBetter = () => nodes.some((one) => !one.drained && misfit(bound, one) === undefined);
+    const hasBetter = () =>
+      nodes.some((node) => !node.drained && misfit(bound, node) === undefined);
     if (!canBoot || (isForBoot !== true && hasBetter())) {
       const advice = canBoot ? "; with --boot it is delivered for starts from its disk" : "";
       return new AppError(
@@ -222,7 +223,7 @@ export function deliveryProgress(
   const failed: Refused[] = [];
   const waiting: string[] = [];
   for (const node_id of target_nodes) {
-    const replica = replicas.find((one) => one.node_id === node_id);
+    const replica = replicas.find((replica) => replica.node_id === node_id);
     const node = findNode(node_id);
     const fail = (reason: string) => failed.push({ node_id, reason });
     if (replica?.status === "READY") ready.push(node_id);

@@ -90,7 +90,7 @@ export const formatGuestSize = ({ cpus, memoryMib }: GuestSize): string =>
 /** Sets processors and memory. What is not given stays as the request has it. */
 export function withSize(request: SandboxRequest, { cpus, memory }: SizeRequest): SandboxRequest {
   if ((cpus ?? memory) === undefined) return request;
-  const [first, ...others] = (request.containers ?? []).filter((one) => one !== null);
+  const [first, ...others] = (request.containers ?? []).filter((container) => container !== null);
   const resources = {
     ...first?.resources,
     ...(cpus === undefined ? {} : { cpu: `${toCpuMillis(cpus)}m` }),

@@ -27,7 +27,7 @@ interface Named extends Owned {
  * project uses ids and names in the same places, so the id also counts as a name there.
  */
 export function sandboxKeys({ sandbox_id, name, project }: Named): string[] {
-  const names = [name, sandbox_id].flatMap((one) => (one ? qualifiedName(project, one) : []));
+  const names = [name, sandbox_id].flatMap((text) => (text ? qualifiedName(project, text) : []));
   return [...new Set(sandbox_id === undefined ? names : [sandbox_id, ...names])];
 }
 
@@ -41,7 +41,7 @@ export function findSandbox<T extends Named & { readonly node_id: string }>(
 ): T | undefined {
   const { key, nodeId } = parseReference(reference);
   const hasKey = ({ project, name, sandbox_id }: T): boolean =>
-    [name, sandbox_id].some((one) => one !== undefined && qualifiedName(project, one) === key);
+    [name, sandbox_id].some((text) => text !== undefined && qualifiedName(project, text) === key);
   const found = sandboxes.find(({ sandbox_id }) => sandbox_id === key) ?? sandboxes.find(hasKey);
   return nodeId === undefined || found?.node_id === nodeId ? found : undefined;
 }

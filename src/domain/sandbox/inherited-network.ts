@@ -39,7 +39,7 @@ function deniesAll(config: NetworkConfig, wanted: string): boolean {
   // The addresses of domains are not known here.
   if (network === undefined || allowOut.some(isDomain)) return deniesRest && allowOut.length === 0;
   const isPartlyAllowed = parseNetworks(allowOut).some(
-    (one) => isWithin(one, network) || isWithin(network, one),
+    (other) => isWithin(other, network) || isWithin(network, other),
   );
   return !isPartlyAllowed && (deniesRest || isWithinAny(network, parseNetworks(denyOut)));
 }

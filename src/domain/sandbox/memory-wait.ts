@@ -32,7 +32,7 @@ export function planMemoryWait(
   const bytes = Math.ceil(vm.bytes * (vm.isFrozen ? GROWTH_FACTOR : 1));
   const fillsNode = vm.isFrozen && bytes > capacityBytes;
   const fills = (previous?.fills ?? 0) + Number(fillsNode);
-  const othersBytes = vms.reduce((sum, one) => sum + one.bytes, -vm.bytes);
+  const othersBytes = vms.reduce((sum, vm) => sum + vm.bytes, -vm.bytes);
   const isAlone = othersBytes < vm.bytes * NEGLIGIBLE_SHARE;
   if (fillsNode && fills > MAX_FILLS[isAlone ? "alone" : "besideOthers"]) return undefined;
   return {

@@ -20,8 +20,8 @@ export const runningContents = (contents: NodeContents): NodeContents => ({
 export const isEmptied = (contents: NodeContents): boolean =>
   contents.responds && contents.drained && contents.pending === 0 && !hasContents(contents);
 
-const counted = (count: number, one: string, many: string): string[] =>
-  count === 0 ? [] : [`${count} ${count === 1 ? one : many}`];
+const counted = (count: number, singular: string, many: string): string[] =>
+  count === 0 ? [] : [`${count} ${count === 1 ? singular : many}`];
 
 /** `2 sandboxes and 1 volume` */
 export const contentsSummary = ({ sandboxes, volumes }: Lists): string =>

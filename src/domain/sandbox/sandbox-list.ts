@@ -94,7 +94,7 @@ export const pageSize = ({ limit, next_token }: SandboxFilter): number =>
  */
 export function sandboxMatcher(
   filter: SandboxFilter,
-): (one: SandboxSummary & Pick<SandboxInfo, "variant_of">) => boolean {
+): (sandbox: SandboxSummary & Pick<SandboxInfo, "variant_of">) => boolean {
   const { statuses, labels = [], template, name, project, started_after: after } = filter;
   const hasLabels = labels.map(labelFilter);
   const ids = filter.ids && new Set(filter.ids);
@@ -103,18 +103,18 @@ export function sandboxMatcher(
   const direction = toDirection(filter);
   const last = filter.next_token === undefined ? undefined : parsePosition(filter.next_token);
   const until = filter.until === undefined ? undefined : parsePosition(filter.until);
-  return (one) => {
+  return (sandbox) => {
     const fits =
-      (ids === undefined || ids.has(one.sandbox_id)) &&
-      (statuses === undefined || statuses.includes(one.status)) &&
+      (ids === undefined || ids.has(sandbox.sandbox_id)) &&
+      (statuses === undefined || statuses.includes(sandbox.status)) &&
       (template === undefined ||
-        [one.template_id, one.snapshot_id, one.variant_of].includes(template)) &&
-      (name === undefined || one.name === name) &&
-      (project === undefined || one.project === project) &&
-      hasOwner(one) &&
-      hasLabels.every((has) => has(one.labels));
+        [sandbox.template_id, sandbox.snapshot_id, sandbox.variant_of].includes(template)) &&
+      (name === undefined || sandbox.name === name) &&
+      (project === undefined || sandbox.project === project) &&
+      hasOwner(sandbox) &&
+      hasLabels.every((has) => has(sandbox.labels));
     if (!fits) return false;
-    const position = toPosition(one);
+    const position = toPosition(sandbox);
     return (
       (after === undefined || position.at > since) &&
       (last === undefined || direction * comparePositions(position, last) > 0) &&

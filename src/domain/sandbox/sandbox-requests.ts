@@ -279,7 +279,7 @@ export function withContainerFields(
     guest: guest ? { ...inherited, ...guest } : inherited,
   });
   if (main === undefined) return spec;
-  const [first, ...others] = (spec.containers ?? []).filter((one) => one !== null);
+  const [first, ...others] = (spec.containers ?? []).filter((container) => container !== null);
   // The guest then creates the folder before its root becomes read-only.
   const working_dir = guest?.read_only === true ? main.working_dir : undefined;
   return {

@@ -109,7 +109,7 @@ export const needsCheckpoint = (
 
 export const withoutHolder = (saved: SavedMark, holderId: string): SavedMark => ({
   ...saved,
-  holders: saved.holders.filter((one) => one !== holderId),
+  holders: saved.holders.filter((holder) => holder !== holderId),
 });
 
 /** An owner that has lost the subject cannot run it, so any checkpoint of it may be taken over. */

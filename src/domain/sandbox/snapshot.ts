@@ -377,7 +377,7 @@ export function lineage(records: Iterable<TemplateRecord>, id?: string): Lineage
       origin_sandbox_id: record?.origin_sandbox_id ?? "",
       created_at: record?.created_at ?? "",
     });
-    const born = (one: TemplateRecord) => `${one.created_at} ${one.template_id}`;
+    const born = (template: TemplateRecord) => `${template.created_at} ${template.template_id}`;
     const next = [...(children.get(at) ?? [])].sort((a, b) => (born(a) < born(b) ? -1 : 1));
     for (const child of next) walk(child.template_id, depth + 1);
   };

@@ -212,7 +212,7 @@ export function withEnvironment(
 ): SandboxRequest {
   const added = Object.entries(env).map(([key, value]) => ({ key, value }));
   if (added.length === 0) return request;
-  const [first, ...others] = (request.containers ?? []).filter((one) => one !== null);
+  const [first, ...others] = (request.containers ?? []).filter((container) => container !== null);
   return {
     ...request,
     containers: [{ ...first, envs: [...(first?.envs ?? []), ...added] }, ...others],

@@ -115,7 +115,7 @@ function chooseTemplateId(
 
 /** Returns the id of the root filesystem that the request names. Blank if there is none. */
 export function findArtifactId({ annotations, containers }: CreateTemplateRequest): string {
-  const image = containers?.find((one) => one !== null)?.image;
+  const image = containers?.find((container) => container !== null)?.image;
   const named = [
     image?.annotations?.[ANNOTATIONS.artifactId],
     image?.image,

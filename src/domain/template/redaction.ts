@@ -50,26 +50,26 @@ const mapFields = (fields: Fields, change: (value: unknown, name: string) => unk
 /** Replaces every text in the value. */
 function whole(value: unknown, rules: Rules, about: Templates): unknown {
   if (typeof value === "string") return rules.value(value, about);
-  if (Array.isArray(value)) return value.map((one) => whole(one, rules, about));
-  return isFields(value) ? mapFields(value, (one) => whole(one, rules, about)) : value;
+  if (Array.isArray(value)) return value.map((item) => whole(item, rules, about));
+  return isFields(value) ? mapFields(value, (item) => whole(item, rules, about)) : value;
 }
 
 /** An environment is a list of `NAME=value` or of `{key, value}`, or an object. */
 function environment(value: unknown, rules: Rules, about: Templates): unknown {
   if (!Array.isArray(value)) return whole(value, rules, about);
-  return value.map((one: unknown) => {
-    if (isFields(one)) return { ...one, value: whole(one["value"], rules, about) };
-    if (typeof one !== "string" || !one.includes("=")) return one;
-    const at = one.indexOf("=") + 1;
-    return one.slice(0, at) + rules.value(one.slice(at), about);
+  return value.map((item: unknown) => {
+    if (isFields(item)) return { ...item, value: whole(item["value"], rules, about) };
+    if (typeof item !== "string" || !item.includes("=")) return item;
+    const at = item.indexOf("=") + 1;
+    return item.slice(0, at) + rules.value(item.slice(at), about);
   });
 }
 
 function field(name: string, value: unknown, rules: Rules, about: Templates): unknown {
   if (name === "env" || name === "envs") return environment(value, rules, about);
   if (name === "annotations" && isFields(value)) {
-    return mapFields(value, (one, key) =>
-      OWN_ANNOTATIONS.has(key) ? one : whole(one, rules, about),
+    return mapFields(value, (item, key) =>
+      OWN_ANNOTATIONS.has(key) ? item : whole(item, rules, about),
     );
   }
   if (SECRET_NAME.test(name) && !NO_SECRETS.has(name)) return whole(value, rules, about);
@@ -78,11 +78,11 @@ function field(name: string, value: unknown, rules: Rules, about: Templates): un
 
 function walk(value: unknown, rules: Rules, about: Templates, mayQuote = true): unknown {
   if (typeof value === "string") return mayQuote ? rules.text(value, about) : value;
-  if (Array.isArray(value)) return value.map((one) => walk(one, rules, about, mayQuote));
+  if (Array.isArray(value)) return value.map((item) => walk(item, rules, about, mayQuote));
   if (!isFields(value)) return value;
   const { template_id = value["snapshot_id"] ?? value["subject"] } = value;
   const inner = typeof template_id === "string" ? [...about, template_id] : about;
-  return mapFields(value, (one, name) => field(name, one, rules, inner));
+  return mapFields(value, (item, name) => field(name, item, rules, inner));
 }
 
 /** Lists the values that `redactValues` redacts. */
@@ -114,7 +114,7 @@ export function redactValues<T>(
     const values =
       known.get(id) ??
       listValues(id)
-        .filter((one) => one.length >= LEAST_LENGTH_IN_TEXTS)
+        .filter((text) => text.length >= LEAST_LENGTH_IN_TEXTS)
         // A value may be a part of another.
         .sort((a, b) => b.length - a.length);
     known.set(id, values);
@@ -130,7 +130,7 @@ export function redactValues<T>(
   const text = (given: string, about: Templates): string => {
     const id = about.at(-1) ?? "";
     if (id === "" || given.length < LEAST_LENGTH_IN_TEXTS || isShown(about)) return given;
-    return longValues(id).reduce((rest, one) => rest.replaceAll(one, REDACTED), given);
+    return longValues(id).reduce((rest, text) => rest.replaceAll(text, REDACTED), given);
   };
   const rules: Rules = { value: (given, about) => (isShown(about) ? given : REDACTED), text };
   return walk(value, rules, templateId === "" ? [] : [templateId]) as T;

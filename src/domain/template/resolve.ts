@@ -62,7 +62,8 @@ export function withReplicasOnDemand(input: ResolveInput, all: readonly NodeFact
   const { usable } = schedulable(input);
   const cold = all.filter(
     (node) =>
-      startsOnDemand(input.template, node) && !usable.some((one) => one.node_id === node.node_id),
+      startsOnDemand(input.template, node) &&
+      !usable.some((replica) => replica.node_id === node.node_id),
   );
   const planned = cold.map(({ node_id, node_ip }): ReplicaStatus => ({
     node_id,
@@ -190,7 +191,10 @@ export function whyNoReplica(
     };
   }
   const booting = replicas
-    .filter((one) => replicaState(one) === "PENDING" && nodes.get(one.node_id)?.healthy === true)
+    .filter(
+      (replica) =>
+        replicaState(replica) === "PENDING" && nodes.get(replica.node_id)?.healthy === true,
+    )
     .map(({ node_id }) => node_id)
     .filter((id) => !preferredNodeId || id === preferredNodeId);
   if (booting.length === 0) return undefined;

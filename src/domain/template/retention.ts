@@ -170,7 +170,7 @@ export function limitOfLine(
 ): string | undefined {
   if (keep_last === 0 || line[0] === undefined || templateLine(line[0]) === "") return undefined;
   const times = line
-    .filter((one) => one.kind === "template" && isUsable(one))
+    .filter((template) => template.kind === "template" && isUsable(template))
     .map(({ created_at }) => created_at)
     .sort();
   let left = keep_last;
@@ -191,44 +191,45 @@ export function planRetention(
   limits: LineLimits,
 ): RetentionItem[] {
   const templates = [...sight.templates].filter(
-    (one) =>
-      (one.kind === "template" || one.expire_after_s !== undefined) &&
-      (isUsable(one) || one.status === "FAILED"),
+    (template) =>
+      (template.kind === "template" || template.expire_after_s !== undefined) &&
+      (isUsable(template) || template.status === "FAILED"),
   );
   const superseded = new Set(
     templates.filter(
-      (one) =>
-        one.kind === "template" &&
-        one.created_at < (limits.get(lineKey(one)) ?? "") &&
-        plausible(one.created_at, sight.now) !== undefined,
+      (template) =>
+        template.kind === "template" &&
+        template.created_at < (limits.get(lineKey(template)) ?? "") &&
+        plausible(template.created_at, sight.now) !== undefined,
     ),
   );
   const tagged = taggedBy(sight.tags);
   return templates
-    .flatMap((one): RetentionItem[] => {
-      const ttlMs = (one.expire_after_s ?? 0) * 1_000 || policy.unused_ttl_ms;
-      if (ttlMs === 0 && !superseded.has(one)) return [];
-      const use = sight.use(one.template_id);
-      const since = lastUse(one, use, sight.now);
-      const resumedMs = sight.suspendedUntilMs?.(one) ?? -Infinity;
+    .flatMap((template): RetentionItem[] => {
+      const ttlMs = (template.expire_after_s ?? 0) * 1_000 || policy.unused_ttl_ms;
+      if (ttlMs === 0 && !superseded.has(template)) return [];
+      const use = sight.use(template.template_id);
+      const since = lastUse(template, use, sight.now);
+      const resumedMs = sight.suspendedUntilMs?.(template) ?? -Infinity;
       const isUnused =
         ttlMs > 0 && (since === undefined || sight.now - Math.max(since, resumedMs) > ttlMs);
-      if (!isUnused && !superseded.has(one)) return [];
+      if (!isUnused && !superseded.has(template)) return [];
       // Its own name does not keep a template that was made to expire.
-      const ownName = one.expire_after_s && qualifiedName(one.project, one.display_name ?? "");
-      const tag = tagged.get(one.template_id)?.findLast(({ name }) => name !== ownName);
+      const ownName =
+        template.expire_after_s && qualifiedName(template.project, template.display_name ?? "");
+      const tag = tagged.get(template.template_id)?.findLast(({ name }) => name !== ownName);
       const kept =
         resumedMs === Infinity
           ? "its project is suspended"
-          : keptBy(one, use.count, tag?.reason, sight);
+          : keptBy(template, use.count, tag?.reason, sight);
       return [
         {
-          template_id: one.template_id,
-          status: one.status,
-          line: templateLine(one),
-          created_at: one.created_at,
+          template_id: template.template_id,
+          status: template.status,
+          line: templateLine(template),
+          created_at: template.created_at,
           last_used_at: use.lastUsedAt,
-          reason: superseded.has(one) ? "superseded" : "unused",
+          reason: superseded.has(template) ? "superseded" : "unused",
           kept_by: kept === "" && since === undefined ? UNKNOWN_USE : kept,
           deleted: false,
         },

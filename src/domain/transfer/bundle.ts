@@ -268,9 +268,9 @@ export function renamedTemplate(from: PortableTemplate, id: string): PortableTem
 }
 
 /** Leaves out name and labels: each owner of the template chooses them. */
-const comparableContent = (one: PortableTemplate, artifactDigest: string): string =>
+const comparableContent = (template: PortableTemplate, artifactDigest: string): string =>
   JSON.stringify(
-    sortKeys({ ...one, display_name: undefined, labels: undefined, artifact: artifactDigest }),
+    sortKeys({ ...template, display_name: undefined, labels: undefined, artifact: artifactDigest }),
   );
 
 /** Reports whether the local template with this id has the same content as the bundle's. */

@@ -27,7 +27,9 @@ export const toOwnEventTypes = (types: readonly LifecycleType[]): string[] =>
  */
 export function toLifecycleType(type: string, before?: EventData): LifecycleType | undefined {
   if (type === "sandbox.deleted" && before?.["status"] === "STOPPED") return undefined;
-  return LIFECYCLE_TYPES.find((one) => (OWN_TYPES[one] as readonly string[]).includes(type));
+  return LIFECYCLE_TYPES.find((lifecycleType) =>
+    (OWN_TYPES[lifecycleType] as readonly string[]).includes(type),
+  );
 }
 
 /** The settings of a webhook that was registered through E2B's API. */

@@ -64,8 +64,10 @@ export const TIMEOUT_EVENT = "sandbox.updated";
 
 /** Reports whether one of the webhook's filters covers the type of event. */
 const wantsEvent = ({ events }: Pick<Webhook, "events">, type: string): boolean =>
-  events.some((one) =>
-    one.endsWith("*") && type !== TIMEOUT_EVENT ? type.startsWith(one.slice(0, -1)) : one === type,
+  events.some((event) =>
+    event.endsWith("*") && type !== TIMEOUT_EVENT
+      ? type.startsWith(event.slice(0, -1))
+      : event === type,
   );
 
 /** Reports whether the webhook receives the event. A project's gets only those of the project. */

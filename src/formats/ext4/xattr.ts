@@ -207,12 +207,12 @@ export function attributeBlock(
   writeEntries(block, attributes, layout);
   let hash = 0;
   for (const attribute of attributes) {
-    const one = entryHash(attribute);
-    if (one === 0) {
+    const ownHash = entryHash(attribute);
+    if (ownHash === 0) {
       hash = 0;
       break;
     }
-    hash = ((hash << 16) ^ (hash >>> 16) ^ one) >>> 0;
+    hash = ((hash << 16) ^ (hash >>> 16) ^ ownHash) >>> 0;
   }
   block.writeUInt32LE(hash, 12);
   const number = Buffer.alloc(8);

@@ -109,7 +109,7 @@ export async function surveyPacks(input: SurveyInput, signal: AbortSignal): Prom
       return used === 0 || fileBytes - PACK_HEADER_BYTES - used > fileBytes * input.maxUnusedShare;
     };
     const chosen = unreadable.length > 0 ? [] : sizes.filter(isWasteful);
-    const sum = (values: Iterable<number>) => [...values].reduce((all, one) => all + one, 0);
+    const sum = (values: Iterable<number>) => [...values].reduce((all, number) => all + number, 0);
     return {
       unreadable,
       ownBytes: new Map([...users].map(([owner, user]) => [owner, byUser.get(user) ?? 0])),
@@ -147,7 +147,7 @@ async function listChunks(
     const indexed = (entriesByPack.get(pack) ?? []).map((text) => Buffer.from(text, "latin1"));
     entriesByPack.delete(pack);
     const used = new Map<string, Buffer>(
-      indexed.filter((one) => isUsed(one)).map((one) => [toKey(one), one]),
+      indexed.filter((hash) => isUsed(hash)).map((hash) => [toKey(hash), hash]),
     );
     try {
       for (const entry of scanPack(dir, pack)) {

@@ -41,7 +41,7 @@ export function createDiscovery(options: DiscoveryOptions): TcpDiscovery {
   const server = new DiscoveryServer({ readKey, clock, log });
   const listener = new WaitingListener({
     address,
-    accept: (one) => server.accept(one),
+    accept: (socket) => server.accept(socket),
     clock,
     log,
   });

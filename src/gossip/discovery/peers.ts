@@ -41,7 +41,9 @@ export function createPeerResolver(deps: PeerResolverDeps): () => Promise<Resolv
 
   return async () => {
     const results = await Promise.allSettled(peers.map(resolvePeer));
-    const addresses = results.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
+    const addresses = results.flatMap((result) =>
+      result.status === "fulfilled" ? result.value : [],
+    );
     const unresolved = peers.flatMap((peer, index) => {
       const result = results[index];
       return result?.status === "rejected" ? [{ peer, reason: describeFault(result.reason) }] : [];

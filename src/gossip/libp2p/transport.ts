@@ -491,8 +491,8 @@ class Libp2pTransport implements Transport {
     if (this.#members.has(peer)) return false;
     // A node without members is about to join. It dials itself, so it accepts no unauthenticated
     // peers.
-    const nonMembers = this.connections().filter((one) => !this.#members.has(one));
-    const removed = nonMembers.filter((one) => this.#removed.has(one)).length;
+    const nonMembers = this.connections().filter((connection) => !this.#members.has(connection));
+    const removed = nonMembers.filter((member) => this.#removed.has(member)).length;
     // Removed members that return to learn of their removal must not block joining nodes.
     if (this.#removed.has(peer)) return removed >= MAX_UNAUTHENTICATED_PEERS;
     return (

@@ -207,8 +207,8 @@ export function createAdmission(deps: AdmissionDeps): Admission {
         // its part of what the next voters must read, and with two voters both are needed. The
         // drain keeps it from being chosen again meanwhile.
         const members = { ...config.members, [nodeId]: { ...member, drained: true } };
-        const candidates = listCandidates(config).map((one) =>
-          isForced ? { ...one, isLost: !one.isUp } : one,
+        const candidates = listCandidates(config).map((candidate) =>
+          isForced ? { ...candidate, isLost: !candidate.isUp } : candidate,
         );
         return handOverVote({ ...config, members }, candidates, nodeId);
       });
@@ -287,8 +287,8 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       assertMayCompare(config, credentials, clock.now());
       const [own, known] = [new Set(listFingerprints()), new Set(config.known_records)];
       comparison = {
-        current: body.records.filter((one) => own.has(one)),
-        former: body.records.filter((one) => !own.has(one) && known.has(one)),
+        current: body.records.filter((record) => own.has(record)),
+        former: body.records.filter((record) => !own.has(record) && known.has(record)),
       };
       return rememberRecords(config, comparison.current);
     });
@@ -454,9 +454,9 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     },
     async endLossReports(ended) {
       const isEnded = ({ node_id, at }: LossReport) =>
-        ended.some((one) => one.node_id === node_id && one.at === at);
+        ended.some((report) => report.node_id === node_id && report.at === at);
       await change((config) => {
-        const losses = config.losses?.filter((one) => !isEnded(one));
+        const losses = config.losses?.filter((loss) => !isEnded(loss));
         return losses?.length === config.losses?.length ? undefined : { ...config, losses };
       });
     },

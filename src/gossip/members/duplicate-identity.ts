@@ -53,7 +53,9 @@ export function createDuplicateCheck(
 
   /** The previous process of a restarted daemon may still have a connection, but is silent. */
   const findRunning = async (peer: PeerId, connections: readonly string[]) => {
-    const responses = connections.map((one) => inspect(peer, one).catch(() => undefined));
+    const responses = connections.map((connection) =>
+      inspect(peer, connection).catch(() => undefined),
+    );
     return (await Promise.all(responses)).filter((daemon) => daemon !== undefined);
   };
 
@@ -73,7 +75,8 @@ export function createDuplicateCheck(
     if (!hasChanged && connections.length < 2) return undefined;
 
     // Two daemons can also replace each other's connection, so that only one is ever connected.
-    const alternates = hasChanged && otherBoots.some((one) => one.ranAfter >= boot.startedBefore);
+    const alternates =
+      hasChanged && otherBoots.some((other) => other.ranAfter >= boot.startedBefore);
     const daemons = await findRunning(peer, connections);
     const sender = daemons.find(({ id }) => id === bootId);
     if (sender !== undefined) boot.ranAfter = Math.max(boot.ranAfter, hello);

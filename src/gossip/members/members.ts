@@ -13,7 +13,9 @@ export function createMembers(catalog: Catalog, self: string): Members & { stop(
     const members = Object.values(config?.members ?? {});
     nodes = members.length === 0 ? [self] : members.map(({ node_id }) => node_id).sort();
     // Nothing that a suspended member sends may count.
-    const heard = members.filter((one) => one.suspended_at === undefined || one.node_id === self);
+    const heard = members.filter(
+      (member) => member.suspended_at === undefined || member.node_id === self,
+    );
     byPeer = new Map(heard.map(({ peer_id, node_id }) => [peer_id, node_id]));
   };
   load();

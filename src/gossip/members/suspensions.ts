@@ -40,7 +40,7 @@ export const findSuspended = (
   peer: PeerId,
 ): Member | undefined =>
   Object.values(config?.members ?? {}).find(
-    (one) => one.suspended_at !== undefined && one.peer_id === peer,
+    (member) => member.suspended_at !== undefined && member.peer_id === peer,
   );
 
 /** Call this for a member that has emptied its catalog. @throws AppError no_quorum */
@@ -64,7 +64,7 @@ export function endSuspension(
  */
 export function toProvisionalConfig(config: ClusterConfig) {
   const members = Object.entries(config.members).filter(
-    ([, one]) => one.suspended_at === undefined,
+    ([, member]) => member.suspended_at === undefined,
   );
   return { version: 1, config: { ...config, members: Object.fromEntries(members) } };
 }

@@ -61,9 +61,11 @@ export function createWarnings({ clock, log }: { clock: Clock; log: Log }): Warn
     },
     list() {
       const found = new Map(
-        [...standing.values()].map((one) => [`${one.node_id} ${one.code}`, one] as const),
+        [...standing.values()].map(
+          (warning) => [`${warning.node_id} ${warning.code}`, warning] as const,
+        ),
       );
-      return [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, one]) => one);
+      return [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, warning]) => warning);
     },
     onChange(listener) {
       listeners.add(listener);

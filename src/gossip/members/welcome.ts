@@ -54,7 +54,7 @@ const REMOVAL_ADVICE = new Map<unknown, string>([
 ]);
 
 const isSameSet = (a: readonly string[], b: readonly string[]): boolean =>
-  a.length === b.length && a.every((one) => b.includes(one));
+  a.length === b.length && a.every((address) => b.includes(address));
 
 export interface WelcomeDeps extends Deps {
   readonly admission: Admission;
@@ -125,8 +125,8 @@ export function createWelcome(deps: WelcomeDeps): {
     const peers = transport.connections();
     const doubtful = new Set(warnings.list().map(({ node_id }) => node_id));
     const chosen = new Set(peers.filter((peer) => doubtful.has(members.findNode(peer) ?? peer)));
-    const one = pickOne(deps.random, peers);
-    if (one !== undefined) chosen.add(one);
+    const anyPeer = pickOne(deps.random, peers);
+    if (anyPeer !== undefined) chosen.add(anyPeer);
     for (const peer of chosen) void sendHello(peer);
   };
   const sendHello = async (peer: PeerId): Promise<void> => {

@@ -74,7 +74,7 @@ export class Comparing {
       members.onChange(again),
       transport.onConnection((peer, isConnected) => {
         const voter = members.findNode(peer);
-        if (isConnected && this.#awaited().some((one) => one === voter)) again();
+        if (isConnected && this.#awaited().some((other) => other === voter)) again();
       }),
     ];
     void this.#report().finally(() => {
@@ -104,7 +104,7 @@ export class Comparing {
     // A comparison may be over before the new incarnation is on the disk, and so before it may be
     // reported.
     const uninformed = this.#others().filter(
-      (one) => incarnations.present !== undefined && !this.#informed.has(one),
+      (other) => incarnations.present !== undefined && !this.#informed.has(other),
     );
     const all = new Set([...this.unmet(), ...uninformed, ...restored()]);
     all.delete(members.self);

@@ -116,8 +116,8 @@ export class Incarnations {
     if (incarnation === undefined) return;
     const [id, number] = incarnation;
     const known = this.#heard.get(peer) ?? [];
-    if (known.some(([one, before]) => one === id && before >= number)) return;
-    const incarnations = [...known.filter(([one]) => one !== id), incarnation];
+    if (known.some(([known, before]) => known === id && before >= number)) return;
+    const incarnations = [...known.filter(([known]) => known !== id), incarnation];
     this.#heard.delete(peer);
     this.#heard.set(peer, incarnations.sort(([, a], [, b]) => b - a).slice(0, HEARD_KEPT));
     const [first] = this.#heard.keys();

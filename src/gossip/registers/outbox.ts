@@ -71,10 +71,10 @@ export class Outbox {
   #pump(): void {
     while (this.#underWay < MESSAGES_AT_ONCE && this.#waiting.length > 0) {
       const { voters } = this.#waiting[0] as PendingOperation;
-      const isTogether = (one: PendingOperation) => one.voters.number === voters.number;
+      const isTogether = (operation: PendingOperation) => operation.voters.number === voters.number;
       const message = this.#waiting.filter(isTogether).slice(0, OPERATIONS_A_MESSAGE);
       const chosen = new Set(message);
-      this.#waiting = this.#waiting.filter((one) => !chosen.has(one));
+      this.#waiting = this.#waiting.filter((operation) => !chosen.has(operation));
       this.#underWay++;
       void this.#deliver(voters, message).finally(() => {
         this.#underWay--;

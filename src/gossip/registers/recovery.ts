@@ -120,7 +120,7 @@ export class Recovery {
     await acceptor.install(voters);
     const sources = await this.#sources(voters);
     if (sources === undefined) return;
-    const highest = Math.max(acceptor.highestCounter(), ...sources.map((one) => one.highest));
+    const highest = Math.max(acceptor.highestCounter(), ...sources.map((source) => source.highest));
     const now = Math.floor((clock.now() + LIMITS.clockSkewMs) * MICROSECONDS);
     const floor = Math.max(now, highest + COUNTER_LEAP);
     const reader = new Reader({
@@ -135,7 +135,9 @@ export class Recovery {
       isOver: () => this.#stopped,
     });
     const readings = sources.map(({ voter }) => emptyReading(voter));
-    const pulled = readings.map((one) => reader.pull(one, voters, { after: "", bare: true }));
+    const pulled = readings.map((reading) =>
+      reader.pull(reading, voters, { after: "", bare: true }),
+    );
     if (!(await Promise.all(pulled)).every(Boolean)) return;
     if (!(await reader.complete(readings, voters))) return;
     await acceptor.recover(
@@ -145,7 +147,7 @@ export class Recovery {
     );
     if (acceptor.isRestored) return;
     const from = sources.map(({ voter }) => voter).join(",");
-    if (sources.filter((one) => one.isHealthy).length >= neededToRecover(voters)) {
+    if (sources.filter((source) => source.isHealthy).length >= neededToRecover(voters)) {
       log.info("this voter has recovered its forgotten data, and votes again", { from });
     } else {
       log.warn(

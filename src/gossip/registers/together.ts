@@ -13,7 +13,7 @@ export function together<T extends Vote>(votes: readonly T[], needed: number): T
   for (const first of votes) {
     const group = [first];
     for (const vote of votes) {
-      if (vote !== first && group.every((one) => haveMet(one, vote))) group.push(vote);
+      if (vote !== first && group.every((other) => haveMet(other, vote))) group.push(vote);
     }
     if (group.length >= needed) return group;
   }

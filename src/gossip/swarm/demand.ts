@@ -109,7 +109,9 @@ export class DemandFetcher implements ChunkFetcher {
   /** Lists one index for each distinct chunk that is not cached. */
   async #findMissing(indexes: readonly number[]): Promise<[index: number, name: string][]> {
     const { manifest } = this.#image;
-    const valid = indexes.filter((one) => one < chunkCount(manifest) && !isHole(manifest, one));
+    const valid = indexes.filter(
+      (index) => index < chunkCount(manifest) && !isHole(manifest, index),
+    );
     const byName = new Map(valid.map((index) => [chunkName(manifest, index), index]));
     const checks = [...byName].map(async ([name, index]): Promise<[number, string][]> =>
       (await this.#deps.cache.has(name)) ? [] : [[index, name]],

@@ -29,8 +29,8 @@ interface Queue {
   readonly waiting: Waiter[];
 }
 
-const comesBefore = (one: Queue, other: Queue): boolean =>
-  one.isUrgent === other.isUrgent ? one.served < other.served : one.isUrgent;
+const comesBefore = (queue: Queue, other: Queue): boolean =>
+  queue.isUrgent === other.isUrgent ? queue.served < other.served : queue.isUrgent;
 
 export class Limiter {
   readonly #clock: Clock;

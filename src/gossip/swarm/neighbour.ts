@@ -180,7 +180,7 @@ export function excludeSharesOfOthers(
   all: Iterable<Neighbour>,
 ): void {
   const seeds = [...all]
-    .filter((one) => one.seed && one.complete && !one.freshDone)
+    .filter((neighbour) => neighbour.seed && neighbour.complete && !neighbour.freshDone)
     .map(({ nodeId }) => nodeId)
     .sort();
   const turn = seeds.indexOf(neighbour.nodeId);

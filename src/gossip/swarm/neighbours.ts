@@ -45,7 +45,7 @@ export class Neighbours {
     for (const { nodeId, failures, requests, notBefore } of [...this]) {
       if (failures >= FAILURES_MAX && requests === 0 && notBefore < now) this.drop(nodeId);
     }
-    let complete = [...this].filter((one) => one.complete).length;
+    let complete = [...this].filter((neighbour) => neighbour.complete).length;
     for (const candidate of this.#holders.candidates()) {
       const { nodeId, peerId } = candidate;
       if (this.#byNode.has(nodeId)) continue;

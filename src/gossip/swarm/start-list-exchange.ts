@@ -35,7 +35,7 @@ export function createStartListExchange(
     async publish(artifactId, key, list) {
       const found = holders.find({ artifactId, digest: key.digest });
       const lists = found.map((holder) => exchange(holder, key, list).catch(() => undefined));
-      return (await Promise.all(lists)).filter((one) => one !== undefined);
+      return (await Promise.all(lists)).filter((list) => list !== undefined);
     },
   };
 }

@@ -68,15 +68,15 @@ export class Intake {
   ): { readonly good: readonly Entry[]; readonly bad: boolean } {
     const good: Entry[] = [];
     let bad = false;
-    for (const one of wire) {
-      const parsed = fromWire(one);
+    for (const wireEntry of wire) {
+      const parsed = fromWire(wireEntry);
       const rejection =
         typeof parsed === "string" ? toRejectReason(parsed) : this.#refuse(parsed, signer);
       if (typeof parsed === "string") {
-        this.refused.add(one, signer ?? this.#deps.members.findNode(from) ?? from);
+        this.refused.add(wireEntry, signer ?? this.#deps.members.findNode(from) ?? from);
       }
       if (rejection === undefined && typeof parsed !== "string") good.push(parsed.entry);
-      else this.#complain(rejection ?? "schema", one, from);
+      else this.#complain(rejection ?? "schema", wireEntry, from);
       bad ||= rejection === "schema" || rejection === "owner";
     }
     return { good, bad };

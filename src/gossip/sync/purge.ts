@@ -154,7 +154,7 @@ export class Purge {
     await this.#collectReceipts();
     const old = [...registers.listCopiedDeletions(ageMs)];
     for await (const some of slicesInTurns(clock, tombstones, AT_ONCE))
-      old.push(...some.filter((one) => this.#ages.getMs(toHeader(one)) >= ageMs));
+      old.push(...some.filter((entry) => this.#ages.getMs(toHeader(entry)) >= ageMs));
     if (old.length === 0) return registers.purge([], times);
     const before = this.#purged;
     for (const some of slices(old, AT_ONCE)) {
@@ -245,13 +245,13 @@ export class Purge {
     const isOfFormerMember = ({ kind, owner }: Entry) =>
       !isRecordKind(kind) && !this.#deps.members.has(owner);
     return tombstones.filter(
-      (one) => this.#final.has(toTombstoneKey(one)) || isOfFormerMember(one),
+      (tombstone) => this.#final.has(toTombstoneKey(tombstone)) || isOfFormerMember(tombstone),
     );
   }
 
   #noteFinal(tombstones: readonly Entry[]): void {
-    for (const one of tombstones)
-      this.#final.set(toTombstoneKey(one), this.#deps.clock.monotonic());
+    for (const tombstone of tombstones)
+      this.#final.set(toTombstoneKey(tombstone), this.#deps.clock.monotonic());
   }
 
   async #confirm(nodeId: string, tombstones: readonly Entry[]): Promise<readonly boolean[]> {
@@ -278,7 +278,7 @@ export class Purge {
     } catch (error) {
       const third = pickOne(
         random,
-        members.others().filter((one) => one !== target && liveness.isUp(one)),
+        members.others().filter((other) => other !== target && liveness.isUp(other)),
       );
       if (third === undefined) throw error;
       return this.#send(third, { keys, target });

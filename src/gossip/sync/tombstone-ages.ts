@@ -49,7 +49,9 @@ export class TombstoneAges {
   getRound = (key: string): number => this.#known.get(key)?.round ?? Infinity;
 
   listAfter(round: number): Entry[] {
-    return [...this.#known.values()].filter((one) => one.round > round).map((one) => one.tombstone);
+    return [...this.#known.values()]
+      .filter((dated) => dated.round > round)
+      .map((dated) => dated.tombstone);
   }
 
   /** Returns a lower bound of the tombstone's age. */
@@ -76,7 +78,7 @@ export class TombstoneAges {
     const now = clock.now();
     const known = new Map<string, Dated>();
     for await (const some of slicesInTurns(clock, tombstones, PER_TURN)) {
-      for (const one of some) known.set(toTombstoneKey(one), this.note(one, now));
+      for (const entry of some) known.set(toTombstoneKey(entry), this.note(entry, now));
     }
     this.#known = known;
     return tombstones;

@@ -37,7 +37,7 @@ export class BlockWriter {
 
   extents(extents: readonly Extent[]): void {
     this.values.push(extents.length);
-    for (const one of extents) this.values.push(one.logical, one.physical, one.length);
+    for (const extent of extents) this.values.push(extent.logical, extent.physical, extent.length);
     this.characters += 16 * extents.length;
   }
 }

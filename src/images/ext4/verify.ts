@@ -28,9 +28,9 @@ function compare(path: string, actual: ChunkManifest, expected: ChunkManifest): 
   const count = Math.max(chunkCount(actual), chunkCount(expected));
   for (let index = 0; index < count && chunks.length < 16; index++) {
     const from = index * CHUNK_HASH_BYTES;
-    const one = Buffer.from(actual.hashes.subarray(from, from + CHUNK_HASH_BYTES));
+    const hash = Buffer.from(actual.hashes.subarray(from, from + CHUNK_HASH_BYTES));
     const other = expected.hashes.subarray(from, from + CHUNK_HASH_BYTES);
-    if (!one.equals(other)) chunks.push(index);
+    if (!hash.equals(other)) chunks.push(index);
   }
   if (chunks.length > 0 || actual.sizeBytes !== expected.sizeBytes) {
     throw new AppError("artifact_corrupt", `${path} differs in chunks ${chunks.join(", ")}`, {

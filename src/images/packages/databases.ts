@@ -23,11 +23,15 @@ export const withSource = (
   name: string | undefined,
   version?: string,
 ): InstalledPackage[] =>
-  packages.map((one) => {
-    const [source] = toPackage(one.kind, name ?? one.name, version ?? one.version);
+  packages.map((installedPackage) => {
+    const [source] = toPackage(
+      installedPackage.kind,
+      name ?? installedPackage.name,
+      version ?? installedPackage.version,
+    );
     return source === undefined
-      ? one
-      : { ...one, source: { name: source.name, version: source.version } };
+      ? installedPackage
+      : { ...installedPackage, source: { name: source.name, version: source.version } };
   });
 
 /** Finds the first field of that name. Lines that continue another field begin with a blank. */

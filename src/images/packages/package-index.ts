@@ -38,7 +38,10 @@ export class PackageIndex {
   /** Undefined if the image exceeds the limits. */
   listSources(): Source[] | undefined {
     if (isExceeded(this.#totals)) return undefined;
-    return [...this.#findings.values()].map((one) => ({ path: "", packages: async () => one }));
+    return [...this.#findings.values()].map((finding) => ({
+      path: "",
+      packages: async () => finding,
+    }));
   }
 
   /** Reads the files that the changes have added. */

@@ -37,17 +37,19 @@ export async function readPackages(
   const found = new Map<string, InstalledPackage>();
   for (let at = 0; at < Math.min(sources.length, MAX_FILES); at += PARALLEL) {
     const some = sources.slice(at, Math.min(at + PARALLEL, MAX_FILES)).map(readSource);
-    for (const one of (await Promise.all(some)).flat()) {
+    for (const result of (await Promise.all(some)).flat()) {
       // In the order of the sources, however long each has taken to read.
-      if (typeof one === "string") {
-        unread.push(one);
+      if (typeof result === "string") {
+        unread.push(result);
         continue;
       }
-      const { kind, name, version, architecture } = one;
-      found.set([kind, name, version, architecture].join("\0"), one);
+      const { kind, name, version, architecture } = result;
+      found.set([kind, name, version, architecture].join("\0"), result);
     }
   }
-  const packages = [...found].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, one]) => one);
+  const packages = [...found]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([, installedPackage]) => installedPackage);
   if (packages.length > MAX_PACKAGES) {
     unread.push(`${packages.length - MAX_PACKAGES} further packages`);
   }

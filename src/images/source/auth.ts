@@ -153,7 +153,7 @@ export class Authorizer {
     if (refreshToken === undefined) {
       if (service !== undefined) url.searchParams.set("service", service);
       url.searchParams.delete("scope");
-      for (const one of scope.split(" ").filter(Boolean)) url.searchParams.append("scope", one);
+      for (const part of scope.split(" ").filter(Boolean)) url.searchParams.append("scope", part);
       response = await client.get({ url, headers, authorization: basicHeader(login), signal });
     } else {
       const grant = { grant_type: "refresh_token", refresh_token: refreshToken };

@@ -94,7 +94,7 @@ export async function readDockerArchive(
 }
 
 async function findLayer(archive: ArchiveFiles, entry: Entry, path: string) {
-  const converted = entry.ConvertedLayers.find((one) => one.path === path);
+  const converted = entry.ConvertedLayers.find((layer) => layer.path === path);
   if (converted === undefined) {
     const file = await archive.find(path);
     return { ...file, compression: sniffCompression(await file.start(MAGIC_BYTES)) ?? "none" };

@@ -84,7 +84,7 @@ export class MirroredRegistry {
   rejectBlob(digest: string, error: unknown): string | undefined {
     const senders = [...(this.#senders.get(digest) ?? [])];
     // Of several mirrors, one that has failed otherwise is the likelier cause.
-    const mirror = senders.find((one) => !this.#mirrors.includes(one)) ?? senders[0];
+    const mirror = senders.find((sender) => !this.#mirrors.includes(sender)) ?? senders[0];
     if (mirror === undefined) return undefined;
     this.#senders.clear();
     if (mirror === this.#server) this.#mirrors.shift();

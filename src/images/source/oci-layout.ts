@@ -82,7 +82,8 @@ function selectByTag(
     const message = `the image layout has no image of that name; it contains ${list(available)}`;
     throw new AppError("image_not_found", message, { meta: { available } });
   }
-  const found = tagged.length > 0 ? tagged : manifests.filter((one) => !isAttestation(one));
+  const found =
+    tagged.length > 0 ? tagged : manifests.filter((manifest) => !isAttestation(manifest));
   if (found.length === 0) throw new AppError("image_not_found", "the image layout is empty");
   if (countImages(found) > 1) throw severalImages("the image layout", available);
   return [...new Map(found.map((descriptor) => [descriptor.digest, descriptor])).values()];

@@ -248,8 +248,8 @@ export class RegistrySession {
     authorization: string | undefined,
     base: URL,
   ): Promise<HttpResponse | undefined> {
-    const says = (one: HttpResponse) =>
-      one.status === 401 && one.headers("www-authenticate").length > 0;
+    const says = (response: HttpResponse) =>
+      response.status === 401 && response.headers("www-authenticate").length > 0;
     if (says(response)) return response;
     if (authorization !== undefined) return undefined;
     const { signal } = this.#input;

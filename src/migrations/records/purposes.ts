@@ -35,6 +35,8 @@ function withoutPurposeLabels(labels: Labels): Labels {
   return others;
 }
 
+const omitKeyLabel = ({ [KEY_LABEL]: _key, ...others }: Labels): Labels => others;
+
 function addPurposeLabels(labels: Labels | undefined, { purpose, image }: TemplatePurpose): Labels {
   const all = { ...labels };
   if (image?.key !== undefined) all[KEY_LABEL] = image.key;
@@ -51,7 +53,7 @@ export function upgradeTemplatePurpose(template: TemplateRecord): TemplateRecord
   if (purpose === undefined && origin_sandbox_id !== "") return template;
   const madeFor = readPurpose(template, labels);
   const hasLostName = madeFor.image !== undefined && madeFor.image.key === undefined;
-  const kept = hasLostName ? withoutFields(labels, KEY_LABEL) : labels;
+  const kept = hasLostName ? omitKeyLabel(labels) : labels;
   const present = { ...template, ...madeFor, labels: kept };
   return isDeepStrictEqual(present, template) ? template : present;
 }

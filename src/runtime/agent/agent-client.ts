@@ -143,15 +143,15 @@ export class AgentClient implements GuestAccess {
     this.#connection = connection;
     this.folders = new AgentFolders(connection);
     this.links = new AgentLinks(connection);
-    for (const one of found) {
-      if ((one.flags & IS_COMMAND) !== 0) this.#main.own = one.stream;
-      if ((one.flags & IS_MAIN) !== 0) {
-        this.#main.template = one.stream;
+    for (const listed of found) {
+      if ((listed.flags & IS_COMMAND) !== 0) this.#main.own = listed.stream;
+      if ((listed.flags & IS_MAIN) !== 0) {
+        this.#main.template = listed.stream;
         continue;
       }
       this.#processes.set(
-        one.stream,
-        new AgentProcess(connection, one.stream, one.pid, readNote(one.note)),
+        listed.stream,
+        new AgentProcess(connection, listed.stream, listed.pid, readNote(listed.note)),
       );
     }
   }
@@ -266,7 +266,7 @@ export class AgentClient implements GuestAccess {
   }
 
   async killProcess(pid: number): Promise<void> {
-    const running = (await this.processes()).find((one) => one.pid === pid);
+    const running = (await this.processes()).find((guestProcess) => guestProcess.pid === pid);
     await (running?.kill() ?? killLeftovers(this.#connection, pid));
   }
 

@@ -223,7 +223,9 @@ export class AgentConnection implements Sender {
   }
 
   #awaited(): GuestStream[] {
-    return [...this.#streams.values()].filter((one) => one.isAwaited && one !== this.#main);
+    return [...this.#streams.values()].filter(
+      (stream) => stream.isAwaited && stream !== this.#main,
+    );
   }
 
   /** Time since a user's last request or its last response; 0 while one is awaited. */
@@ -231,7 +233,7 @@ export class AgentConnection implements Sender {
     return this.#isInUse() ? 0 : this.#deps.clock.monotonic() - this.#usedAt;
   }
 
-  #isInUse = (): boolean => this.#awaited().some((one) => !this.#probes.has(one));
+  #isInUse = (): boolean => this.#awaited().some((stream) => !this.#probes.has(stream));
 
   #noteUse(id: number): void {
     const stream = this.#streams.get(id);

@@ -35,7 +35,7 @@ function encodeNetworks(connection: AgentConnection, networks: GuestNetworks): B
     ...addresses.flatMap(({ address, mask }) => [address, mask]),
     (server ?? networks).hosts.map((line) => `${line} # network\n`).join(""),
     table.join(""),
-    ...addresses.flatMap((one) => [(one.interface ?? -1) + 1, one.mtu ?? 0]),
+    ...addresses.flatMap((address) => [(address.interface ?? -1) + 1, address.mtu ?? 0]),
   );
 }
 

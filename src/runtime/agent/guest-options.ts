@@ -67,7 +67,7 @@ async function writeSetting(connection: AgentConnection, what: string, path: str
 function parseMountOptions(text: string) {
   let flags = MS.noexec | MS.nosuid | MS.nodev;
   const data: string[] = [];
-  for (const word of text.split(",").filter((one) => one !== "" && one !== "defaults")) {
+  for (const word of text.split(",").filter((option) => option !== "" && option !== "defaults")) {
     const [name] = FLAG_WORDS.find(([set, clear]) => word === set || word === clear) ?? [];
     if (name === undefined) data.push(word);
     else flags = word === name ? flags | MS[name] : flags & ~MS[name];

@@ -158,7 +158,7 @@ export class GuestStream {
   #enqueue(from: Output["from"], payload: Buffer): void {
     const queue = this.#queue;
     const at =
-      queue.length < MAX_SMALL_PARTS ? -1 : queue.findLastIndex((one) => one.from === from);
+      queue.length < MAX_SMALL_PARTS ? -1 : queue.findLastIndex((output) => output.from === from);
     const last = at < 0 ? undefined : queue[at]?.bytes;
     if (last !== undefined && last.length < SMALL_PART_BYTES) {
       queue[at] = { from, bytes: Buffer.concat([last, payload]) };

@@ -36,13 +36,15 @@ const installations = new WeakMap<AgentConnection, { key: string; done: Promise<
 const nameCertificates = ({ certificate, nodeCertificates = [] }: GuestTrust) =>
   new Map([
     ...(certificate === undefined ? [] : [["templatecenter", certificate] as const]),
-    ...nodeCertificates.map((one, index) => [`templatecenter-node-${index + 1}`, one] as const),
+    ...nodeCertificates.map(
+      (certificate, index) => [`templatecenter-node-${index + 1}`, certificate] as const,
+    ),
   ]);
 
 /** Lists the certificates that the text lacks, however their lines end. */
 function listMissing(text: string, certificates: readonly string[]): string[] {
   const compact = text.replaceAll(/\s/g, "");
-  return certificates.filter((one) => !compact.includes(one.replaceAll(/\s/g, "")));
+  return certificates.filter((certificate) => !compact.includes(certificate.replaceAll(/\s/g, "")));
 }
 
 const readBundle = async (connection: AgentConnection, path: string): Promise<string> =>
@@ -75,7 +77,8 @@ async function extendStores(
 ): Promise<Store[]> {
   const certificates = [...named.values()];
   const writeAnchors = async (folder: string) => {
-    for (const [name, one] of named) await writeTexts(connection, `${folder}/${name}.crt`, [one]);
+    for (const [name, texts] of named)
+      await writeTexts(connection, `${folder}/${name}.crt`, [texts]);
   };
   // Debian's packages may come later. They make the bundle from files, and Java's store from links.
   if (stores.length === 0) await workOn(connection, "f", DEBIAN_ANCHORS, { number: 0o755 });
@@ -83,7 +86,7 @@ async function extendStores(
   const paths = lacking.flatMap(({ bundle, anchors }) => [bundle, anchors]);
   const own = await selectOnRootDisk(connection, stores.length > 0 ? paths : [DEBIAN_ANCHORS]);
   if (stores.length === 0 && own.length > 0) await writeAnchors(DEBIAN_ANCHORS);
-  const complete = stores.filter((one) => !lacking.includes(one));
+  const complete = stores.filter((store) => !lacking.includes(store));
   for (const store of lacking.filter(({ bundle }) => own.includes(bundle))) {
     const { bundle, anchors, text } = store;
     const error = await writeTexts(connection, bundle, [text, ...listMissing(text, certificates)]);

@@ -204,7 +204,7 @@ class AgentWatch implements FolderWatch {
     const found = readEntries(bytes, path);
     const isFolder = ({ type, target }: GuestFile) => type === "folder" && target === undefined;
     for (const folder of found.filter(isFolder)) await this.#add(folder.path);
-    return found.map((one) => one.path);
+    return found.map((file) => file.path);
   }
 }
 

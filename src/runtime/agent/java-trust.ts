@@ -56,7 +56,7 @@ async function findStores(
     ...(await Promise.all(parents.map(listHomes))).flat(),
   ].slice(0, MAX_PATHS);
   const ofHomes = await select(
-    homes.flatMap((home) => STORES_IN_HOME.map((one) => `${home}/${one}`)),
+    homes.flatMap((home) => STORES_IN_HOME.map((store) => `${home}/${store}`)),
   );
   return resolveAll([...ofHomes, ...ofSystem]);
 }

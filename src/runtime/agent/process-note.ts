@@ -32,7 +32,7 @@ export function noteFor(
     { command: first },
   ];
   const fits = (text: string): boolean => Buffer.byteLength(text) <= capacity;
-  return all.map((one) => JSON.stringify({ ...one, deadline })).find(fits) ?? "";
+  return all.map((note) => JSON.stringify({ ...note, deadline })).find(fits) ?? "";
 }
 
 /** Reads a note, which the guest may have changed. */

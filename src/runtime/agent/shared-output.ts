@@ -87,7 +87,7 @@ export class SharedOutput {
   }
 
   read(untilPause = false): OutputReader {
-    const reader = new Reader((one) => this.#leave(one));
+    const reader = new Reader((reader) => this.#leave(reader));
     if (this.#reportExit !== undefined) {
       this.#reportExit(reader);
       return reader;

@@ -113,10 +113,10 @@ export function readDisk({ dir, flatFiles }: DiskLocation): Disk {
     };
   } catch (error) {
     const isFlat =
-      isNoFile(error) && !existsSync(dir) && flatFiles.some((one) => existsSync(one.path));
+      isNoFile(error) && !existsSync(dir) && flatFiles.some((file) => existsSync(file.path));
     if (!isFlat) throw toDamagedFile(path, error);
     return describeFlatFiles(
-      flatFiles.filter((one) => one.isOptional !== true || existsSync(one.path)),
+      flatFiles.filter((file) => file.isOptional !== true || existsSync(file.path)),
     );
   }
 }

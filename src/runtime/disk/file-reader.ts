@@ -133,7 +133,7 @@ export class FileReader {
       const bytes = await this.read(place);
       const table = emptyTable().map((_, entry) => this.#parsePlace(bytes, entry * 8));
       const entries = Math.max(0, Math.ceil(this.sizeBytes / CLUSTER) - index * L2_ENTRIES);
-      if (table.subarray(entries).some((one) => one !== ABSENT))
+      if (table.subarray(entries).some((entry) => entry !== ABSENT))
         throw new Error("it has clusters beyond the end of the disk");
       return table;
     });

@@ -72,14 +72,15 @@ export class LayerMacs {
       hashing: queues.start({
         name: "layer-mac-hashing",
         retry: RETRY.rebuild,
-        run: (digest, signal) => this.#attempt(digest, (one) => this.#hash(digest, one, signal)),
+        run: (digest, signal) =>
+          this.#attempt(digest, (request) => this.#hash(digest, request, signal)),
       }),
       // A layer that was just sealed does not wait while a large layer is hashed.
       writing: queues.start({
         name: "layer-mac-writing",
         concurrency: CONCURRENT_WRITES,
         retry: RETRY.rebuild,
-        run: (digest) => this.#attempt(digest, (one) => this.#write(digest, one)),
+        run: (digest) => this.#attempt(digest, (request) => this.#write(digest, request)),
       }),
       collection: queues.start({
         name: "layer-mac-collection",

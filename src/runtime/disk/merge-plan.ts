@@ -44,7 +44,8 @@ export interface PlanOptions {
   readonly maxBytes?: number | undefined;
 }
 
-const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0);
+const sum = (numbers: readonly number[]): number =>
+  numbers.reduce((all, number) => all + number, 0);
 
 export const findLeastFreedBytes = (effort: FreeingEffort): number => FREED[effort].minBytes;
 
@@ -72,7 +73,7 @@ function* listMerges(layers: readonly LayerUse[], effort: FreeingEffort): Genera
       yield { start, end: start + 1, freesSpace: true, bytes: layer.visibleBytes };
   }
   const sizes = layers.map(({ dataBytes }) => Math.max(MIB, dataBytes));
-  const isKept = layers.map((one) => one.isShared && one.dataBytes > SMALL_SHARED_BYTES);
+  const isKept = layers.map((layer) => layer.isShared && layer.dataBytes > SMALL_SHARED_BYTES);
   const toPlan = (start: number, end: number) => ({
     start,
     end,
@@ -93,7 +94,7 @@ function* listMerges(layers: readonly LayerUse[], effort: FreeingEffort): Genera
     .map((_, start) => toPlan(start, start + 2))
     .sort((a, b) => a.bytes - b.bytes);
   if (layers.length > MAX_LAYERS_WITH_SHARED) yield* pairs;
-  else if (isKept.filter((one) => !one).length > MAX_LAYERS) yield* pairs.filter(keepsShared);
+  else if (isKept.filter((isKept) => !isKept).length > MAX_LAYERS) yield* pairs.filter(keepsShared);
 }
 
 /** @param layers topmost first */

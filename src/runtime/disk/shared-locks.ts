@@ -63,10 +63,12 @@ export class NodeLocks implements SharedLocks {
   }
 
   async isUsed(key: string): Promise<boolean> {
-    return (await Promise.all([...this.#threads].map((one) => one.isUsed(key)))).includes(true);
+    return (await Promise.all([...this.#threads].map((thread) => thread.isUsed(key)))).includes(
+      true,
+    );
   }
 
   async awaitUsers(key: string): Promise<void> {
-    await Promise.all([...this.#threads].map((one) => one.awaitUsers(key)));
+    await Promise.all([...this.#threads].map((thread) => thread.awaitUsers(key)));
   }
 }

@@ -70,7 +70,7 @@ function hashTrimmed(deps: DiskDeps, files: readonly DiskEntry[], sizeBytes: num
     // After a power cut, a table may name a cluster that QEMU has used again.
     const isNeeded = new Uint8Array(hashes.length / CHUNK_HASH_BYTES);
     for (const place of [visible, reader.listTablePlaces()].flat()) isNeeded[place] = 1;
-    for (const place of hidden.filter((one) => isNeeded[one] === 0))
+    for (const place of hidden.filter((index) => isNeeded[index] === 0))
       hashes.fill(0, place * CHUNK_HASH_BYTES, (place + 1) * CHUNK_HASH_BYTES);
     return hashes;
   });
@@ -152,8 +152,8 @@ export async function trimLayer(
         : trim.before;
       await disks.update(location, (disk) => ({
         sizeBytes: disk.sizeBytes,
-        files: disk.files.map((one) =>
-          one.name === name ? { ...one, ...toLayerEntry(one.path, after) } : one,
+        files: disk.files.map((file) =>
+          file.name === name ? { ...file, ...toLayerEntry(file.path, after) } : file,
         ),
       }));
       return isOwn ? layerName(after.digest) : undefined;

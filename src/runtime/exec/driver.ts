@@ -145,7 +145,7 @@ export class ExecDriver implements RuntimeDriver {
     if (!probed.available) {
       throw new AppError("driver_unavailable", `${name} ${version}: ${probed.detail}`);
     }
-    const offers = new Set(CAPABILITIES.filter((one) => capabilities.includes(one)));
+    const offers = new Set(CAPABILITIES.filter((capability) => capabilities.includes(capability)));
     const { schema_version: _schema, ...versions } = await executable.call("versions", {});
     const detail = `${name} ${version}: ${probed.detail}`;
     return new ExecDriver(deps, { executable, runtime: name, detail, offers, versions });

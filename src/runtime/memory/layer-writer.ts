@@ -108,8 +108,8 @@ function choosePacks(packs: readonly MemoryPack[], unchanged: PageTable): number
   if (packs.length === 0) return [];
   const used = packs.map(({ pages }, position) => ({ position, pages, live: 0 }));
   for (const { pack, count } of toRuns(unchanged)) {
-    const one = used[pack];
-    if (one !== undefined) one.live += count;
+    const source = used[pack];
+    if (source !== undefined) source.live += count;
   }
   return used
     .filter(({ pages, live }) => live >= Math.max(MIN_KEPT_PAGES, pages / 2))
@@ -148,7 +148,7 @@ async function compose(input: Composition): Promise<MemoryLayer> {
   const packs = [...(reused.layer?.packs ?? [])];
   const linked = toRuns(unchanged).map(({ page, count, pack, packPage }) => {
     const digest = from.layer?.packs[pack]?.digest;
-    return { page, count, pack: packs.findIndex((one) => one.digest === digest), packPage };
+    return { page, count, pack: packs.findIndex((pack) => pack.digest === digest), packPage };
   });
   const table = toPageTable(
     full.memoryPages,

@@ -51,7 +51,7 @@ export class ReadAhead {
   take({ offset, length }: ByteRange): ChunksAhead {
     const end = offset + length;
     const used = this.#batches.filter(
-      (one) => offset < one.end * CHUNK_SIZE_BYTES && end > one.first * CHUNK_SIZE_BYTES,
+      (batch) => offset < batch.end * CHUNK_SIZE_BYTES && end > batch.first * CHUNK_SIZE_BYTES,
     );
     for (const batch of used) batch.users++;
     if (offset === this.#run.end || used.length > 0) {

@@ -52,12 +52,12 @@ class HostAddresses {
     this.#nameServers = parseNetworks([toSubnetAddress("nameServer", subnet), "fec0::3"]);
   }
 
-  isNameServer = (one: Network): boolean => isWithinAny(one, this.#nameServers);
-  isLoopback = (one: Network): boolean =>
-    isWithinAny(one, this.#loopback) && !this.isNameServer(one);
+  isNameServer = (network: Network): boolean => isWithinAny(network, this.#nameServers);
+  isLoopback = (network: Network): boolean =>
+    isWithinAny(network, this.#loopback) && !this.isNameServer(network);
   /** Whether the network contains all IPv4 addresses of one kind. */
-  containsLoopback = (one: Network): boolean =>
-    this.#loopback.some((host) => isV4Network(host) && isWithin(host, one));
+  containsLoopback = (network: Network): boolean =>
+    this.#loopback.some((host) => isV4Network(host) && isWithin(host, network));
 }
 
 const DEFAULT_HOST = new HostAddresses(DEFAULT_GUEST_SUBNET);
@@ -66,15 +66,16 @@ const DEFAULT_GATEWAY = parseNetworks([toSubnetAddress("host")]);
 const findHost = (subnet: string | undefined): HostAddresses =>
   subnet === undefined ? DEFAULT_HOST : new HostAddresses(subnet);
 
-export const isHostLoopback = (one: Network, subnet: string | undefined): boolean =>
-  findHost(subnet).isLoopback(one);
+export const isHostLoopback = (network: Network, subnet: string | undefined): boolean =>
+  findHost(subnet).isLoopback(network);
 
 /** A denial that was written for the default range keeps its meaning in every range. */
-const deniesLoopback = (one: Network, host: HostAddresses): boolean =>
-  host.isLoopback(one) ||
-  (DEFAULT_HOST.isLoopback(one) && DEFAULT_GATEWAY.some((gateway) => isWithin(gateway, one)));
-const deniesNameServer = (one: Network, host: HostAddresses): boolean =>
-  host.isNameServer(one) || DEFAULT_HOST.isNameServer(one);
+const deniesLoopback = (network: Network, host: HostAddresses): boolean =>
+  host.isLoopback(network) ||
+  (DEFAULT_HOST.isLoopback(network) &&
+    DEFAULT_GATEWAY.some((gateway) => isWithin(gateway, network)));
+const deniesNameServer = (network: Network, host: HostAddresses): boolean =>
+  host.isNameServer(network) || DEFAULT_HOST.isNameServer(network);
 
 /** Writes the command that tells a new filter its guest's range. */
 export const formatSubnet = (subnet: string | undefined): string =>
@@ -89,42 +90,56 @@ export const formatListeners = (hostPorts: readonly number[]): string =>
 const netLine = ({ address, bits }: Network, verdict: number, port = 0): string =>
   `net ${Buffer.from(address).toString("hex")} ${bits} ${port} ${verdict}`;
 
-function destinationLine(one: Destination, verdict: number, host: HostAddresses): string {
-  if ("domain" in one) return `domain ${one.domain} ${one.port ?? 0}`;
-  return netLine(host.isLoopback(one.network) ? LOOPBACK : one.network, verdict, one.port);
+function destinationLine(destination: Destination, verdict: number, host: HostAddresses): string {
+  if ("domain" in destination) return `domain ${destination.domain} ${destination.port ?? 0}`;
+  return netLine(
+    host.isLoopback(destination.network) ? LOOPBACK : destination.network,
+    verdict,
+    destination.port,
+  );
 }
 
 const toSet = (name: string, lines: readonly string[]): string =>
   [`rules ${name}`, ...lines, "end\n"].join("\n");
 
 /** Whether an entry names machines, and not a range that merely contains them. */
-const isExact = (one: Destination, host: HostAddresses): boolean =>
-  "domain" in one || one.network.bits === 128 || host.isLoopback(one.network);
+const isExact = (destination: Destination, host: HostAddresses): boolean =>
+  "domain" in destination ||
+  destination.network.bits === 128 ||
+  host.isLoopback(destination.network);
 
 export function formatNodeRules(node: NodeNetwork): string {
   const { mode, allow, deny, hosts, proxy, subnet, knownProxies = [] } = node;
   const { pass, isolated, deniedByNode, host, notPublic } = VERDICTS;
   if (mode === "isolated") return toSet("node", [`otherwise ${isolated} ${isolated}`]);
-  const parse = (texts: readonly string[]) => texts.flatMap((one) => parseDestination(one) ?? []);
+  const parse = (texts: readonly string[]) => texts.flatMap((text) => parseDestination(text) ?? []);
   const own = findHost(subnet);
   const allowed = parse(allow);
   const internet = [
-    ...allowed.filter((one) => isExact(one, own)).map((one) => destinationLine(one, pass, own)),
-    ...[LOOPBACK, ...parseNetworks(hosts)].map((one) => netLine(one, host)),
-    ...allowed.filter((one) => !isExact(one, own)).map((one) => destinationLine(one, pass, own)),
-    ...NOT_PUBLIC.map((one) => netLine(one, notPublic)),
-    ...parseNetworks(node.attached ?? []).map((one) => netLine(one, VERDICTS.attached)),
+    ...allowed
+      .filter((destination) => isExact(destination, own))
+      .map((destination) => destinationLine(destination, pass, own)),
+    ...[LOOPBACK, ...parseNetworks(hosts)].map((network) => netLine(network, host)),
+    ...allowed
+      .filter((destination) => !isExact(destination, own))
+      .map((destination) => destinationLine(destination, pass, own)),
+    ...NOT_PUBLIC.map((network) => netLine(network, notPublic)),
+    ...parseNetworks(node.attached ?? []).map((network) => netLine(network, VERDICTS.attached)),
   ];
   const denied = parse(deny);
-  const deniesNames = denied.some((one) => "network" in one && deniesNameServer(one.network, own));
+  const deniesNames = denied.some(
+    (destination) => "network" in destination && deniesNameServer(destination.network, own),
+  );
   return toSet("node", [
     ...(proxy === undefined ? [] : ["redirect 0"]),
     ...new Set(knownProxies.map(({ port }) => `redirect ${port} guarded`)),
-    ...denied.map((one) => destinationLine(one, deniedByNode, own)),
+    ...denied.map((destination) => destinationLine(destination, deniedByNode, own)),
     ...denied
       .filter(
-        (one) =>
-          "network" in one && !own.isLoopback(one.network) && deniesLoopback(one.network, own),
+        (destination) =>
+          "network" in destination &&
+          !own.isLoopback(destination.network) &&
+          deniesLoopback(destination.network, own),
       )
       .map(({ port }) => netLine(LOOPBACK, deniedByNode, port)),
     ...(mode === "internet" ? internet : []),
@@ -142,19 +157,21 @@ function groupLines(
   const allow = parseNetworks(allowOut);
   const deny = parseNetworks(denyOut.filter((rule) => rule !== ALL_TRAFFIC));
   const domains = allowOut.filter((rule) => parseNetwork(rule) === undefined);
-  const deniesHost = (one: Network) =>
-    deniesLoopback(one, host) || host.containsLoopback(one) || DEFAULT_HOST.containsLoopback(one);
+  const deniesHost = (network: Network) =>
+    deniesLoopback(network, host) ||
+    host.containsLoopback(network) ||
+    DEFAULT_HOST.containsLoopback(network);
   // A wider network such as 10.0.0.0/8 means the real one, so it does not open the loopback.
   const isHostOpen = allow.some(host.isLoopback) || (isOpen && !deny.some(deniesHost));
   const canResolveNames =
     allow.some(host.isNameServer) ||
-    (!deny.some((one) => deniesNameServer(one, host)) && (isOpen || allowOut.length > 0));
+    (!deny.some((network) => deniesNameServer(network, host)) && (isOpen || allowOut.length > 0));
   const canResolveAll = isOpen || allow.some(host.isNameServer) || allowOut.includes(ALL_TRAFFIC);
   return [
     netLine(LOOPBACK, verdict(isHostOpen)),
-    ...allow.map((one) => netLine(one, VERDICTS.pass)),
+    ...allow.map((network) => netLine(network, VERDICTS.pass)),
     ...domains.map((name) => `domain ${name} 0`),
-    ...deny.map((one) => netLine(one, denied)),
+    ...deny.map((network) => netLine(network, denied)),
     `otherwise ${verdict(isOpen)} ${verdict(canResolveNames)} ${verdict(canResolveAll)}`,
   ];
 }
@@ -170,7 +187,9 @@ export function formatGuestRules(
   return toSet("guest", [
     ...redirects,
     ...(network.project ? groupLines(network.project, VERDICTS.project, host) : []),
-    ...(network.inherited ?? []).flatMap((one) => groupLines(one, VERDICTS.inherited, host)),
+    ...(network.inherited ?? []).flatMap((network) =>
+      groupLines(network, VERDICTS.inherited, host),
+    ),
     ...groupLines(network, VERDICTS.own, host),
   ]);
 }

@@ -8,9 +8,9 @@ export function opensLoopbackPort(
   port: number,
 ): boolean {
   const namesPort = (text: string): boolean => {
-    const one = parseDestination(text);
-    if (one === undefined || "domain" in one) return false;
-    return isHostLoopback(one.network, subnet) && (one.port ?? port) === port;
+    const destination = parseDestination(text);
+    if (destination === undefined || "domain" in destination) return false;
+    return isHostLoopback(destination.network, subnet) && (destination.port ?? port) === port;
   };
   return mode !== "isolated" && !deny.some(namesPort) && (mode === "open" || allow.some(namesPort));
 }

@@ -151,11 +151,12 @@ export async function openQemuDriver(
       ...projectGuests.describe(),
     }),
     isTrialFolder: (dir) =>
-      dir.startsWith(`${join(deps.stateDir, "work")}/`) && hosts.all().some((one) => one.isTrying),
+      dir.startsWith(`${join(deps.stateDir, "work")}/`) &&
+      hosts.all().some((host) => host.isTrying),
     async close(reason) {
       closing.abort(reason);
       cgroups.close();
-      for (const one of hosts.all()) await one.settled();
+      for (const host of hosts.all()) await host.settled();
     },
   };
   const start = createStarter(deps, host, { ...deps, hosts, cgroups });

@@ -33,9 +33,9 @@ function createTrialSource(hosts: QemuHosts): TrialSource {
       const results = await hosts.awaitTrials();
       if (results.every(([, result], at) => result === last[at])) return undefined;
       last = results.map(([, result]) => result);
-      return results.map(([name, one]) => [
+      return results.map(([name, trial]) => [
         name,
-        one instanceof Error ? one : { found: one.found, chosen: one.chosen },
+        trial instanceof Error ? trial : { found: trial.found, chosen: trial.chosen },
       ]);
     },
     readAssets: async (architecture) => hosts.get(architecture).assets(),

@@ -158,7 +158,7 @@ export class PackCache implements ChunkCache {
       },
       async settle() {
         const all = [...adding];
-        await Promise.all(all).finally(() => all.forEach((one) => adding.delete(one)));
+        await Promise.all(all).finally(() => all.forEach((promise) => adding.delete(promise)));
       },
     };
   }

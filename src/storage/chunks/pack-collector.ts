@@ -34,16 +34,16 @@ function* groupPacks(
   if (unused.length > 0) yield unused;
   const partly = wasteful
     .filter(({ used }) => used.length > 0)
-    .map((one) => ({ one, bytes: countBytes(one.used) }))
+    .map((pack) => ({ one: pack, bytes: countBytes(pack.used) }))
     .sort((a, b) => a.bytes - b.bytes);
   let group: WastefulPack[] = [];
   let total = 0;
-  for (const { one, bytes } of partly) {
+  for (const { one: pack, bytes } of partly) {
     if (group.length > 0 && total + bytes > maxBytes) {
       yield group;
       [group, total] = [[], 0];
     }
-    group.push(one);
+    group.push(pack);
     total += bytes;
   }
   if (group.length > 0) yield group;
@@ -97,7 +97,7 @@ export function collectPacks(
       }
     } while (survey.unreadable.length > 0);
     // After the loss of the index, packs need entries and no copy. That touches them, so they stay.
-    const unlisted = survey.wasteful.filter((one) => one.used.length > one.indexed.length);
+    const unlisted = survey.wasteful.filter((pack) => pack.used.length > pack.indexed.length);
     if (unlisted.length > 0)
       await store.restoreIndex(
         unlisted.map(({ pack }) => pack),

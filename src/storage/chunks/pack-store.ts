@@ -252,7 +252,7 @@ export class PackStore {
     const waiting = [...this.#sessions].filter(({ mayReuse }) => mayReuse);
     for (const { pack } of packs) {
       if (!this.#retired.has(pack)) continue;
-      this.#retired.set(pack, new Set(waiting.filter((one) => this.#sessions.has(one))));
+      this.#retired.set(pack, new Set(waiting.filter((session) => this.#sessions.has(session))));
       if (await this.#removeIfUnused(pack)) removed.push(pack);
     }
     return removed;

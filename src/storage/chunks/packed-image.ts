@@ -51,12 +51,12 @@ export function locateChunks(find: Find, manifest: ChunkManifest, indexes: reado
 export async function readByHash(dir: string, find: Find, hashes: readonly Uint8Array[]) {
   const read = async (wanted: readonly Uint8Array[]) => {
     const records = await readRecords(dir, wanted.map(find));
-    return wanted.map((one, n) => records[n] && verifyRecord(records[n], one));
+    return wanted.map((hash, n) => records[n] && verifyRecord(records[n], hash));
   };
   const chunks = await read(hashes);
-  for (const [n, one] of hashes.entries()) {
+  for (const [n, hash] of hashes.entries()) {
     // The collector may have moved the chunk during the read.
-    if (chunks[n] === undefined && find(one) !== undefined) [chunks[n]] = await read([one]);
+    if (chunks[n] === undefined && find(hash) !== undefined) [chunks[n]] = await read([hash]);
   }
   return chunks;
 }
@@ -100,7 +100,12 @@ export async function openPackedImage(
       for (let n = Math.floor(position / CHUNK_SIZE_BYTES); n * CHUNK_SIZE_BYTES < end; n++) {
         if (!isHole(manifest, n)) indexes.push(n);
       }
-      const chunks = await readPackedChunks(store.dir, (one) => store.find(one), manifest, indexes);
+      const chunks = await readPackedChunks(
+        store.dir,
+        (hash) => store.find(hash),
+        manifest,
+        indexes,
+      );
       const bytesRead = Math.max(0, end - position);
       target.fill(0, offset, offset + bytesRead);
       for (const [n, chunk] of chunks.entries()) {
@@ -178,9 +183,9 @@ export class PackedImageCheck {
       await pace?.(indexes.length * CHUNK_SIZE_BYTES);
       const entries: Buffer[] = [];
       for (let at = 0; at < hashes.length; at += CHUNK_HASH_BYTES) {
-        const one = hashes.subarray(at, at + CHUNK_HASH_BYTES);
-        const location = store.find(one);
-        if (store.isKept(location)) entries.push(encodeEntry(one, location));
+        const hash = hashes.subarray(at, at + CHUNK_HASH_BYTES);
+        const location = store.find(hash);
+        if (store.isKept(location)) entries.push(encodeEntry(hash, location));
       }
       const input = { dir: store.dir, entries: new Uint8Array(Buffer.concat(entries)) };
       const damaged = await store.runTask("findDamaged", input, signal);

@@ -112,7 +112,7 @@ export function toGuestProxies(
 ): Pick<NodeNetwork, "proxy" | "proxyExceptions" | "knownProxies"> {
   const own = findGuestProxy(config);
   const { http, https } = readProxies(config, environment) ?? {};
-  const all = [own, http, https].flatMap((one) => one ?? []).filter(isUsable);
+  const all = [own, http, https].flatMap((proxy) => proxy ?? []).filter(isUsable);
   return {
     ...(own && { proxy: own.url, proxyExceptions: config.no_proxy }),
     ...(all.length > 0 && { knownProxies: all.map(({ url }) => toEndpoint(url)) }),
@@ -130,6 +130,8 @@ export function toProxyVariables(
   const except = readProxies(config, environment)?.except.join(",") ?? "";
   const values = Object.entries({ http_proxy: url, https_proxy: url, no_proxy: except });
   return Object.fromEntries(
-    values.flatMap(([name, value]) => [name, name.toUpperCase()].map((one) => [one, value])),
+    values.flatMap(([name, value]) =>
+      [name, name.toUpperCase()].map((variable) => [variable, value]),
+    ),
   );
 }

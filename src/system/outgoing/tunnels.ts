@@ -121,7 +121,7 @@ export async function openTunnel(
   const target = formatEndpoint(destination);
   const headers = Object.entries({ Host: target, ...toLoginHeaders(url) });
   socket.write(
-    `CONNECT ${target} HTTP/1.1\r\n${headers.map((one) => `${one.join(": ")}\r\n`).join("")}\r\n`,
+    `CONNECT ${target} HTTP/1.1\r\n${headers.map((header) => `${header.join(": ")}\r\n`).join("")}\r\n`,
   );
   const head = await peek(
     socket,

@@ -65,27 +65,30 @@ function toSentBytes(source: Uint8Array, options: SplitOptions<unknown>): SentBy
 export function splitValue<Part>(value: unknown, options: SplitOptions<Part>): SentValue<Part> {
   const parts: [Path, Part | SentBytes][] = [];
   const path: (string | number)[] = [];
-  const visit = (one: unknown, owner: unknown): unknown => {
-    if (one === null || (typeof one !== "object" && typeof one !== "function")) return one;
-    const isArray = Array.isArray(one);
-    if (!isArray && !isPlain(one)) {
-      if (one instanceof MessagePort) options.transfers.push(one);
-      if (isCloned(one)) return one;
-      const isBytes = one instanceof Uint8Array;
-      parts.push([[...path], isBytes ? toSentBytes(one, options) : options.describe(one, owner)]);
+  const visit = (child: unknown, owner: unknown): unknown => {
+    if (child === null || (typeof child !== "object" && typeof child !== "function")) return child;
+    const isArray = Array.isArray(child);
+    if (!isArray && !isPlain(child)) {
+      if (child instanceof MessagePort) options.transfers.push(child);
+      if (isCloned(child)) return child;
+      const isBytes = child instanceof Uint8Array;
+      parts.push([
+        [...path],
+        isBytes ? toSentBytes(child, options) : options.describe(child, owner),
+      ]);
       return undefined;
     }
-    const fields = one as Record<string | number, unknown>;
+    const fields = child as Record<string | number, unknown>;
     let copy: typeof fields | undefined;
-    for (const key of isArray ? one.keys() : Object.keys(one)) {
+    for (const key of isArray ? child.keys() : Object.keys(child)) {
       path.push(key);
-      const [field, sent] = [fields[key], visit(fields[key], one)];
+      const [field, sent] = [fields[key], visit(fields[key], child)];
       path.pop();
       if (Object.is(sent, field)) continue;
-      copy ??= (isArray ? [...(one as unknown[])] : { ...one }) as typeof fields;
+      copy ??= (isArray ? [...(child as unknown[])] : { ...child }) as typeof fields;
       copy[key] = sent;
     }
-    return copy ?? one;
+    return copy ?? child;
   };
   return { data: visit(value, undefined), parts };
 }

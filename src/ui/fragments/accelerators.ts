@@ -25,7 +25,7 @@ function listNames(ids: readonly string[]): Html {
 /** Nodes with equal diagnoses share a paragraph. Id: `emulation`. */
 export function emulationNotice(nodes: readonly NodeFact[]): Html {
   const groups = new Map<string, string[]>();
-  for (const node of nodes.filter((one) => findAccelerator(one) === "emulation")) {
+  for (const node of nodes.filter((node) => findAccelerator(node) === "emulation")) {
     const found = node.kvm_diagnosis;
     const text = found === undefined ? "." : `, because ${found.cause}. For KVM, ${found.remedy}.`;
     groups.set(text, [...(groups.get(text) ?? []), node.node_id]);

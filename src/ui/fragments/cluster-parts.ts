@@ -70,10 +70,10 @@ const warning = (code: string): Status => ({
 const warningList = (view: ClusterView): Html =>
   join(
     view.warnings.map(
-      (one) =>
+      (other) =>
         html`<p>
-          ${statusMark(warning(one.code))} ${one.node_id}: ${one.detail}.
-          ${prose(sentence(one.advice))}
+          ${statusMark(warning(other.code))} ${other.node_id}: ${other.detail}.
+          ${prose(sentence(other.advice))}
         </p>`,
     ),
   );
@@ -81,10 +81,10 @@ const warningList = (view: ClusterView): Html =>
 const lossList = ({ losses = [] }: ClusterView): Html =>
   html`${join(
     losses.map(
-      (one) =>
+      (loss) =>
         html`<p>
-          ${one.at}: ${lossSummary(one)}: ${lostNames(one, MAX_LOST_NAMES).join(", ")}.
-          ${prose(sentence(lossAdvice(one)))}
+          ${loss.at}: ${lossSummary(loss)}: ${lostNames(loss, MAX_LOST_NAMES).join(", ")}.
+          ${prose(sentence(lossAdvice(loss)))}
         </p>`,
     ),
   )}
@@ -208,14 +208,14 @@ export const divergenceList = (view: ClusterView, now: number): Html =>
         ? html`<p class="dim">All nodes are in sync with this one.</p>`
         : join(
             view.divergence.map(
-              (one) =>
+              (divergence) =>
                 html`<p>
-                    ${statusMark(status("BEHIND"))} ${one.node_id} and ${view.node_id} have
-                    disagreed ${differingOn(one)} since ${timeAgo(one.since, now)}
+                    ${statusMark(status("BEHIND"))} ${divergence.node_id} and ${view.node_id} have
+                    disagreed ${differingOn(divergence)} since ${timeAgo(divergence.since, now)}
                   </p>
                   <ul>
                     ${join(
-                      one.entries.map(
+                      divergence.entries.map(
                         (entry) =>
                           html`<li>
                             <code>${entry.kind}/${entry.id}</code> of ${entry.owner}: version
@@ -288,7 +288,7 @@ export const messageTable = (view: ClusterView): Html =>
               "Messages since the start",
               ["Message and result", "Count"],
               Object.entries(view.messages)
-                .sort(([one], [other]) => (one < other ? -1 : 1))
+                .sort(([first], [other]) => (first < other ? -1 : 1))
                 .map(
                   ([name, number]) =>
                     html`<tr>

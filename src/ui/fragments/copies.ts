@@ -8,7 +8,7 @@ export function checkpointText(
   now: number,
 ): Html {
   // Right after a move, the new node may still be listed as a holder.
-  const holders = checkpoint?.holders.filter((one) => one !== node_id) ?? [];
+  const holders = checkpoint?.holders.filter((holder) => holder !== node_id) ?? [];
   if (checkpoint === undefined || holders.length === 0) return html`no copy yet`;
   const { is_current, taken_at } = checkpoint;
   const state = is_current ? html`up to date` : html`from ${timeAgo(taken_at, now)}`;

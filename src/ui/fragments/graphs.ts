@@ -43,7 +43,7 @@ export function graphs(subject: GraphSubject, range: HistoryRange, history: Hist
     <div class="log-head">
       <h2>Use in the last ${range}</h2>
       <span class="acts"
-        >${join(HISTORY_RANGES.map((one) => rangeLink(subject, one, one === range)))}</span
+        >${join(HISTORY_RANGES.map((other) => rangeLink(subject, other, other === range)))}</span
       >
     </div>
     <div class="graphs">${join(toGraphs(history, subject).map(figure))}</div>

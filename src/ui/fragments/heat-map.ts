@@ -14,14 +14,18 @@ export const compatHref = (templateId: string): string =>
   `/ui/compat/${encodeURIComponent(templateId)}`;
 
 /** Cells without a problem have no link, because the row's heading leads to the details. */
-function cell(row: TemplateCompatRow, one: TemplateNodeCompat | undefined, short: boolean): Html {
-  if (one === undefined) return html`<td><span class="vh">not wanted here</span></td>`;
-  const { word, tone, shape } = status(one.compat_status);
-  const text = short && one.compat_status !== "OK" ? word.charAt(0) : word;
-  if (one.compat_status === "OK") return html`<td class="${tone}">${icon(shape)}${text}</td>`;
-  const href = `${compatHref(row.template_id)}#node-${one.node_id}`;
+function cell(
+  row: TemplateCompatRow,
+  compat: TemplateNodeCompat | undefined,
+  short: boolean,
+): Html {
+  if (compat === undefined) return html`<td><span class="vh">not wanted here</span></td>`;
+  const { word, tone, shape } = status(compat.compat_status);
+  const text = short && compat.compat_status !== "OK" ? word.charAt(0) : word;
+  if (compat.compat_status === "OK") return html`<td class="${tone}">${icon(shape)}${text}</td>`;
+  const href = `${compatHref(row.template_id)}#node-${compat.node_id}`;
   return html`<td class="${tone}">
-    <a href="${href}" aria-label="${word}" title="${cellReason(one)}">${icon(shape)}${text}</a>
+    <a href="${href}" aria-label="${word}" title="${cellReason(compat)}">${icon(shape)}${text}</a>
   </td>`;
 }
 
@@ -59,7 +63,7 @@ export function heatMap(rows: readonly TemplateCompatRow[]): Html {
 }
 
 function line(row: TemplateCompatRow, nodes: readonly string[], short: boolean): Html {
-  const cells = new Map(row.nodes.map((one) => [one.node_id, one]));
+  const cells = new Map(row.nodes.map((node) => [node.node_id, node]));
   return html`<tr>
     <th scope="row">
       <a class="row" href="${compatHref(row.template_id)}">${templateName(row)}</a>

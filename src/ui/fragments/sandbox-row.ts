@@ -89,7 +89,7 @@ function portCell(box: SandboxInfo, visit: Visit): Html {
     href === undefined
       ? html`<span title="${text}">${port}</span>`
       : html`<a href="${href}" title="${text}" rel="noreferrer">${port}</a>`;
-  const others = more.map((one) => one.port).join(", ");
+  const others = more.map((link) => link.port).join(", ");
   const count = others && html` <span class="sub" title="${others}">+${more.length}</span>`;
   return html`<td>${shown}${count}</td>`;
 }

@@ -34,7 +34,7 @@ export function templateSwarm(
   swarms: readonly SwarmView[],
 ): Html {
   const id = `swarm-${template.template_id}`;
-  const swarm = swarms.find((one) => one.artifact_id === template.artifact_id);
+  const swarm = swarms.find((swarm) => swarm.artifact_id === template.artifact_id);
   const wanted = template.status === "DELETING" ? [] : template.desired_nodes;
   const isLacking = (nodeId: string) =>
     swarm?.nodes.some((node) => node.node_id === nodeId && node.complete) !== true;

@@ -77,16 +77,16 @@ export const artifactWhy = (why: ArtifactWhy, path: string, names: Names, now: n
               "References",
               ["What", "Name", "Status", "Why"],
               why.references.slice(0, MAX_LISTED.rows).map(
-                (one) =>
+                (reference) =>
                   html`<tr>
-                    <td>${one.kind}</td>
+                    <td>${reference.kind}</td>
                     <th scope="row">
-                      <a href="${resourcePath(one.kind, one.id)}"
-                        >${one.kind === "job" ? one.id : names.template(one.id)}</a
+                      <a href="${resourcePath(reference.kind, reference.id)}"
+                        >${reference.kind === "job" ? reference.id : names.template(reference.id)}</a
                       >
                     </th>
-                    <td>${statusMark(status(one.status))}</td>
-                    <td>${one.why}</td>
+                    <td>${statusMark(status(reference.status))}</td>
+                    <td>${reference.why}</td>
                   </tr>`,
               ),
             )

@@ -64,8 +64,8 @@ export const absoluteTime = (at: number): string =>
 export const clockTime = (at: number): string => new Date(at).toISOString().slice(11, 23);
 
 /** `1 node`, `3 nodes`. */
-export const count = (number: number, one: string, many = `${one}s`): string =>
-  `${number} ${number === 1 ? one : many}`;
+export const count = (number: number, singular: string, many = `${singular}s`): string =>
+  `${number} ${number === 1 ? singular : many}`;
 
 /** Shortens a digest to its algorithm and `keep` characters. */
 export function shortDigest(digest: string, keep = 12): string {

@@ -22,7 +22,7 @@ export const accessLines = {
     line(
       ...["token", "create", "--role", role],
       ...flag("name", name),
-      ...templates.flatMap((one) => ["--template", one]),
+      ...templates.flatMap((template) => ["--template", template]),
       ...(ttl_seconds === undefined
         ? []
         : ["--expires", `${Math.ceil(ttl_seconds / DAY_SECONDS)}d`]),

@@ -54,7 +54,7 @@ function membersHealth({ members }: ClusterView): HealthItem {
   const down = members.filter((member) => member.liveness !== "alive");
   const dead = down.some((member) => member.liveness === "dead");
   const word = `${members.length - down.length} of ${members.length} up`;
-  const detail = down.map((one) => `${one.node_id} is ${one.liveness}`).join(", ");
+  const detail = down.map((member) => `${member.node_id} is ${member.liveness}`).join(", ");
   return {
     name: "Members",
     state: as(dead ? "DEAD" : down.length > 0 ? "SUSPECT" : "OK", word),
@@ -191,7 +191,7 @@ export type LeaderView = ClusterView["leaders"][number];
 
 /** Returns the template's leader, or undefined. */
 export const findLeader = (view: ClusterView, template: TemplateInfo): LeaderView | undefined =>
-  view.leaders.find((one) => one.template_id === template.template_id && one.valid);
+  view.leaders.find((leader) => leader.template_id === template.template_id && leader.valid);
 
 /* ---- join tokens ----------------------------------------------------------------------------- */
 
@@ -223,7 +223,7 @@ export function reachWarning(view: ClusterView): string {
 
 /** Lists the effects of removing that member. */
 export function removalEffects(nodeId: string, view: ClusterView, cost: RemovalCost): string[] {
-  const member = view.members.find((one) => one.node_id === nodeId);
+  const member = view.members.find((member) => member.node_id === nodeId);
   const effects = [
     member?.liveness === "alive"
       ? "The node is notified, and takes no part in the cluster until it joins again."

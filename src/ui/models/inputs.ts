@@ -59,7 +59,7 @@ const splitLines = (text: string): string[] =>
 
 const readEach = <T>(text: string, read: (line: string) => T | undefined): T[] | undefined => {
   const all = splitLines(text).map(read);
-  return all.every((one) => one !== undefined) ? all : undefined;
+  return all.every((input) => input !== undefined) ? all : undefined;
 };
 
 /** Makes a format of a parser that throws the reason for refusing a text. */
@@ -189,7 +189,7 @@ export function toProblems(inputs: readonly Input[], error: AppError): InputProb
   const problems: Partial<Record<string, string>> = {};
   const toLabel = (field: string) => inputs.find(({ name }) => name === field)?.label;
   for (const problem of error.meta.errors ?? []) {
-    const input = inputs.find((one) => `${problem.pointer}/`.startsWith(`${pointerTo(one)}/`));
+    const input = inputs.find((input) => `${problem.pointer}/`.startsWith(`${pointerTo(input)}/`));
     if (input === undefined) problems["form"] ??= formatProblems([problem]);
     else problems[input.name] ??= replaceMentions(problem.detail, toLabel);
   }
@@ -212,7 +212,7 @@ export function toCommand(start: string, inputs: readonly Input[], values: Input
     if (flag === undefined || text === "") return [];
     if (kind === "checkbox") return [flag];
     const texts = isVerbatim === true ? [text] : splitLines(text).map(shellWord);
-    return flag === "" ? texts : texts.flatMap((one) => [flag, one]);
+    return flag === "" ? texts : texts.flatMap((text) => [flag, text]);
   };
   const options = inputs.filter(({ flag }) => flag !== "");
   const operands = inputs.filter(({ flag }) => flag === "");

@@ -149,14 +149,14 @@ const PERMISSIONS = [
 
 /** @param clears an empty input then removes the setting */
 export const projectInputs = (clears: boolean) => ({
-  limits: LIMITS.map((one): Input => ({ ...one, blank: clears ? null : undefined })),
+  limits: LIMITS.map((limit): Input => ({ ...limit, blank: clears ? null : undefined })),
   policy: [
     ...ruleInputs(clears ? [] : undefined),
-    ...CEILINGS.map((one): Input => ({ ...one, blank: clears ? null : undefined })),
+    ...CEILINGS.map((ceiling): Input => ({ ...ceiling, blank: clears ? null : undefined })),
   ],
-  permissions: PERMISSIONS.map((one): Input => ({
-    ...one,
-    hint: `${one.hint}; one per line`,
+  permissions: PERMISSIONS.map((permission): Input => ({
+    ...permission,
+    hint: `${permission.hint}; one per line`,
     kind: "lines",
     blank: clears ? [] : undefined,
   })),

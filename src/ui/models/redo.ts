@@ -18,7 +18,7 @@ export function readRedo(values: {
   readonly nodes: readonly string[];
   readonly memoryOnly: boolean;
 }): RedoForm {
-  const mode = REDO_MODES.find((one) => one === values.mode) ?? "ALL";
+  const mode = REDO_MODES.find((mode) => mode === values.mode) ?? "ALL";
   const isScoped = mode === "NODES" || mode === "FAILED_NODES";
   const nodes = [...new Set(values.nodes.filter((node) => node !== ""))].sort();
   return { mode, nodes: isScoped ? nodes : [], memoryOnly: values.memoryOnly };
@@ -49,9 +49,9 @@ const FROM: Readonly<Record<string, string>> = {
 /** Lists the effects, the most important first. */
 export function redoEffects(form: RedoForm, preview: RedoPreview): string[] {
   const { nodes } = preview;
-  const one = nodes.length === 1;
+  const isSingle = nodes.length === 1;
   return [
-    `${count(nodes.length, "node")} ${one ? "makes its replica" : "make their replicas"} again: ` +
+    `${count(nodes.length, "node")} ${isSingle ? "makes its replica" : "make their replicas"} again: ` +
       `${shortList(nodes)}.`,
     FROM[preview.resume_phase] ?? "The work continues where the last job stopped.",
     "Existing replicas stay in service until the new ones are ready. Running sandboxes continue.",

@@ -35,22 +35,30 @@ const FAILURE_RANK = 1_000;
 
 const COLUMNS: SortColumns<LoggedRequest> = {
   Request: byText(requestUrl),
-  Result: byNumber((one) => (findOutcome(one) === "answered" ? one.status : FAILURE_RANK)),
-  Bytes: byNumber((one) => one.sent_bytes + one.received_bytes),
-  Sent: byTime((one) => one.time),
+  Result: byNumber((request) =>
+    findOutcome(request) === "answered" ? request.status : FAILURE_RANK,
+  ),
+  Bytes: byNumber((request) => request.sent_bytes + request.received_bytes),
+  Sent: byTime((request) => request.time),
 };
 
 /** Applies the filter of the address, by default with the newest request first. */
 export function listRequests(log: readonly LoggedRequest[], path: string): RequestList {
   const wanted = readParameters(path).get("outcome");
-  const outcome = OUTCOMES.find((one) => one === wanted);
+  const outcome = OUTCOMES.find((outcome) => outcome === wanted);
   const counts = { denied: 0, failed: 0, answered: 0 };
   for (const request of log) counts[findOutcome(request)]++;
-  const found = log.filter((one) => outcome === undefined || findOutcome(one) === outcome);
+  const found = log.filter((request) => outcome === undefined || findOutcome(request) === outcome);
   const page = takeListPage(
     found.reverse(),
     path,
-    (one) => [one.method, requestUrl(one), String(one.status), one.rule_text, ...one.secrets],
+    (request) => [
+      request.method,
+      requestUrl(request),
+      String(request.status),
+      request.rule_text,
+      ...request.secrets,
+    ],
     { columns: COLUMNS, own: "-sent" },
   );
   return { ...page, outcome, counts };

@@ -67,7 +67,8 @@ export function nodeRules(
         [part(keep, inForce.keep_last, someKeep), "retention_keep_last"],
         [part(ttl, inForce.unused_ttl_ms, someTtl), "retention_unused_ttl"],
       ] as const;
-      const named = (what: string) => parts.filter(([one]) => one === what).map(([, name]) => name);
+      const named = (what: string) =>
+        parts.filter(([state]) => state === what).map(([, name]) => name);
       const back = named("holds back");
       const stricter = named("stricter");
       return {

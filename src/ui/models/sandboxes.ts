@@ -178,7 +178,7 @@ export function readSandboxQuery(
   const word = (name: string): string => (query(name) ?? "").trim().slice(0, 4_400);
   const [label, template, next] = [word("label"), word("template"), word("next_token")];
   const [node, project] = [word("node"), word("project")];
-  const status = SANDBOX_STATUSES.find((one) => one === word("status").toUpperCase()) ?? "";
+  const status = SANDBOX_STATUSES.find((status) => status === word("status").toUpperCase()) ?? "";
   const all = word("all") !== "" || status === "DELETED";
   const text = word("text");
   return {
@@ -189,7 +189,7 @@ export function readSandboxQuery(
     node,
     project,
     all,
-    isFiltered: [text, status, label, template, node, project].some((one) => one !== "") || all,
+    isFiltered: [text, status, label, template, node, project].some((text) => text !== "") || all,
     filter: {
       cluster: true,
       all,

@@ -58,7 +58,7 @@ export function readSnapshotQuery(query: (name: string) => string | undefined): 
     return value === "" ? [] : [[name, value] as const];
   });
   const status = knownStatus(query("status"), TEMPLATE_STATUSES);
-  const limit = ROWS.find((one) => String(one) === query("limit")) ?? ROWS[0];
+  const limit = ROWS.find((row) => String(row) === query("limit")) ?? ROWS[0];
   const next = query("next_token") ?? "";
   return {
     filter: {

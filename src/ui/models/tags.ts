@@ -117,7 +117,7 @@ export function parseLabels(
   text: string,
 ): { readonly labels: Labels } | { readonly problem: string } {
   const labels: Record<string, string> = Object.create(null) as Record<string, string>;
-  for (const line of text.split(/\r?\n/).filter((one) => one.trim() !== "")) {
+  for (const line of text.split(/\r?\n/).filter((line) => line.trim() !== "")) {
     const at = line.indexOf("=");
     const key = line.slice(0, at).trim();
     if (at < 0 || key === "")

@@ -93,19 +93,19 @@ const table = ({ templates }: CompatPreview): Html =>
         <tbody>
           ${join(
             templates.slice(0, LISTED).map(
-              (one) =>
+              (template) =>
                 html`<tr>
                   <th scope="row">
-                    <a href="${compatHref(one.template_id)}">${templateName(one)}</a>
+                    <a href="${compatHref(template.template_id)}">${templateName(template)}</a>
                   </th>
                   <td>
                     ${
-                      one.is_unusable
+                      template.is_unusable
                         ? statusMark({ ...status("FAILED"), word: "Unusable" })
                         : statusMark(status("STALE"))
                     }
                   </td>
-                  <td class="wide">${one.nodes.join(", ")}</td>
+                  <td class="wide">${template.nodes.join(", ")}</td>
                 </tr>`,
             ),
           )}

@@ -26,7 +26,7 @@ const row = (finding: Finding): Html =>
 
 export function doctorPage(nodeId: string, findings: readonly Finding[]): Html {
   const having = (result: Finding["result"]) =>
-    findings.filter((one) => one.result === result).length;
+    findings.filter((finding) => finding.result === result).length;
   const summary = `${count(having("fail"), "failure")}, ${count(having("warn"), "warning")}`;
   return html`${pageHead({
     title: "Doctor",

@@ -62,7 +62,7 @@ const HEADS = ["Request", "Result", "Rule", "Secrets", "Bytes", "Sent"];
 const outcomeField = ({ outcome, counts }: RequestList): Html =>
   html`<label for="outcome" class="vh">Result</label
     ><select id="outcome" name="outcome">
-      ${selectOptions([["", "Any result"], ...OUTCOMES.map((one) => [one, `${sentenceCase(one)} (${counts[one]})`] as const)], outcome ?? "")}
+      ${selectOptions([["", "Any result"], ...OUTCOMES.map((outcome) => [outcome, `${sentenceCase(outcome)} (${counts[outcome]})`] as const)], outcome ?? "")}
     </select>`;
 
 export function requestsPage(box: SandboxInfo, list: RequestList, now: number): Html {
@@ -72,7 +72,7 @@ export function requestsPage(box: SandboxInfo, list: RequestList, now: number): 
     lead: "Its latest requests to hosts with a secret or an HTTP rule.",
     crumb: { href: sandboxPath(box.sandbox_id), text: sandboxName(box) },
   });
-  if (OUTCOMES.every((one) => list.counts[one] === 0))
+  if (OUTCOMES.every((outcome) => list.counts[outcome] === 0))
     return join([
       head,
       emptyState("No requests yet", "A request is listed when its response has ended."),

@@ -39,13 +39,13 @@ const ruleTable = ({ nodes, inForce }: RetentionModel): Html =>
     "Configuration of the nodes",
     ["Node", "Keep last", "Unused for", "Effect on the rule"],
     nodeRules(nodes, inForce).map(
-      (one) =>
+      (rule) =>
         html`<tr>
-          <th scope="row"><a href="/ui/nodes/${one.nodeId}">${one.nodeId}</a></th>
-          <td class="num">${one.keepLast}</td>
-          <td class="num">${one.unusedTtl}</td>
+          <th scope="row"><a href="/ui/nodes/${rule.nodeId}">${rule.nodeId}</a></th>
+          <td class="num">${rule.keepLast}</td>
+          <td class="num">${rule.unusedTtl}</td>
           <td class="wide">
-            ${one.holdsBack ? html`<span class="warn">${one.note}</span>` : one.note || "–"}
+            ${rule.holdsBack ? html`<span class="warn">${rule.note}</span>` : rule.note || "–"}
           </td>
         </tr>`,
     ),
@@ -67,19 +67,23 @@ const items = ({ report, names, now }: RetentionModel): Html =>
     "Templates that the rule applies to",
     ["Template", "Action", "Why", "Line", "Status", "Made", "Last used"],
     listedItems(report).map(
-      (one) =>
+      (retentionItem) =>
         html`<tr>
           <th scope="row">
-            <a href="/ui/templates/${one.template_id}" title="${one.template_id}"
-              >${names.template(one.template_id)}</a
+            <a
+              href="/ui/templates/${retentionItem.template_id}"
+              title="${retentionItem.template_id}"
+              >${names.template(retentionItem.template_id)}</a
             >
           </th>
-          <td>${one.kept_by === "" ? html`<b>${fateText(one)}</b>` : fateText(one)}</td>
-          <td>${reasonText(one, now)}</td>
-          <td>${one.line || "–"}</td>
-          <td>${statusMark(status(one.status))}</td>
-          <td class="num">${timeAgo(one.created_at, now)}</td>
-          <td class="num">${timeAgo(one.last_used_at, now)}</td>
+          <td>
+            ${retentionItem.kept_by === "" ? html`<b>${fateText(retentionItem)}</b>` : fateText(retentionItem)}
+          </td>
+          <td>${reasonText(retentionItem, now)}</td>
+          <td>${retentionItem.line || "–"}</td>
+          <td>${statusMark(status(retentionItem.status))}</td>
+          <td class="num">${timeAgo(retentionItem.created_at, now)}</td>
+          <td class="num">${timeAgo(retentionItem.last_used_at, now)}</td>
         </tr>`,
     ),
   );

@@ -254,7 +254,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Outgoing traffic", formatNoWayOut(box.suspended_network)],
         [
           "Inherited rules",
-          box.inherited_network?.map((one) => formatNetworkRules(one)).join("; "),
+          box.inherited_network?.map((rules) => formatNetworkRules(rules)).join("; "),
         ],
         ["Secrets", secretLines(box)],
         ["HTTP rules", ruleLines(box)],

@@ -20,9 +20,9 @@ const filterFields = ({ text, status, label, template, node, project, all }: San
         <option value="">Any status</option>
         ${join(
           SANDBOX_STATUSES.map(
-            (one) =>
-              html`<option value="${one}" ${one === status ? html` selected` : nothing}>
-                ${sandboxStatus(one).word}
+            (other) =>
+              html`<option value="${other}" ${other === status ? html` selected` : nothing}>
+                ${sandboxStatus(other).word}
               </option>`,
           ),
         )}

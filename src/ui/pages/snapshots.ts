@@ -33,23 +33,23 @@ import {
 
 /** `1`, or `1 of 2` with a number of copies. */
 function copiesText({ replicas, copies }: SnapshotInfo): string {
-  const ready = replicas.filter((one) => one.status === "READY").length;
+  const ready = replicas.filter((replica) => replica.status === "READY").length;
   return copies === undefined ? String(ready) : `${ready} of ${copies}`;
 }
 
 /** Id: `snapshot-row-SNAPSHOT`. */
-function snapshotRow(one: SnapshotInfo, names: Names, now: number): Html {
-  const { snapshot_id: id } = one;
+function snapshotRow(snapshot: SnapshotInfo, names: Names, now: number): Html {
+  const { snapshot_id: id } = snapshot;
   return html`<tr id="snapshot-row-${id}">
-    <td>${statusMark(status(one.status))}</td>
-    ${nameCell({ href: `/ui/snapshots/${id}`, name: snapshotName(one), id, selectionId: id })}
-    <td>${fitted(names.sandbox(one.origin_sandbox_id))}</td>
-    <td>${fitted(one.origin_node_id)}</td>
-    ${notesCell([failureNote(one.status === "FAILED" ? one.last_error : ""), ownerNote(one)])}
-    <td>${copiesText(one)}</td>
-    <td>${one.runtime_ref_count}</td>
-    <td>${formatSize(one.rootfs_size_bytes_at_snapshot)}</td>
-    <td>${timeAgo(one.updated_at, now)}</td>
+    <td>${statusMark(status(snapshot.status))}</td>
+    ${nameCell({ href: `/ui/snapshots/${id}`, name: snapshotName(snapshot), id, selectionId: id })}
+    <td>${fitted(names.sandbox(snapshot.origin_sandbox_id))}</td>
+    <td>${fitted(snapshot.origin_node_id)}</td>
+    ${notesCell([failureNote(snapshot.status === "FAILED" ? snapshot.last_error : ""), ownerNote(snapshot)])}
+    <td>${copiesText(snapshot)}</td>
+    <td>${snapshot.runtime_ref_count}</td>
+    <td>${formatSize(snapshot.rootfs_size_bytes_at_snapshot)}</td>
+    <td>${timeAgo(snapshot.updated_at, now)}</td>
   </tr>`;
 }
 
@@ -88,12 +88,12 @@ const HEADS = [
 ];
 
 export const listSnapshotColumns = (names: Names): SortColumns<SortableSnapshot> => ({
-  Status: byStatus((one) => status(one.status)),
-  Snapshot: byText((one) => one.display_name || one.template_id),
-  "Of sandbox": byText((one) => names.sandbox(one.origin_sandbox_id ?? "")),
-  "On node": byText((one) => one.origin_node_id),
-  "On disk": byNumber((one) => one.rootfs_size_bytes_at_snapshot),
-  Changed: byTime((one) => one.updated_at),
+  Status: byStatus((snapshot) => status(snapshot.status)),
+  Snapshot: byText((snapshot) => snapshot.display_name || snapshot.template_id),
+  "Of sandbox": byText((snapshot) => names.sandbox(snapshot.origin_sandbox_id ?? "")),
+  "On node": byText((snapshot) => snapshot.origin_node_id),
+  "On disk": byNumber((snapshot) => snapshot.rootfs_size_bytes_at_snapshot),
+  Changed: byTime((snapshot) => snapshot.updated_at),
 });
 
 interface SnapshotListModel {
@@ -118,7 +118,7 @@ export function snapshotsPage({ page, query, sorting, path, names, now }: Snapsh
             table(
               "Snapshots",
               HEADS,
-              page.items.map((one) => snapshotRow(one, names, now)),
+              page.items.map((snapshot) => snapshotRow(snapshot, names, now)),
               { sorting, hasLines: true },
             ),
           ]),
@@ -188,7 +188,9 @@ export const snapshotHead = (snapshot: SnapshotInfo, names: Names): Html =>
  */
 export function snapshotReplicas(snapshot: SnapshotInfo): Html {
   const { snapshot_id, origin_node_id, replicas, status: state } = snapshot;
-  const nodes = [origin_node_id, ...replicas.map((one) => one.node_id)].filter((id) => id !== "");
+  const nodes = [origin_node_id, ...replicas.map((replica) => replica.node_id)].filter(
+    (id) => id !== "",
+  );
   return replicaTable({
     template_id: snapshot_id,
     kind: "snapshot",

@@ -43,7 +43,10 @@ function withNames(largest: LargestUsers | undefined, names: Names): LargestUser
     return kind === "sandbox" || kind === "checkpoint" ? names.sandbox(id) : id;
   };
   return (
-    largest && { ...largest, objects: largest.objects.map((one) => ({ ...one, id: toName(one) })) }
+    largest && {
+      ...largest,
+      objects: largest.objects.map((user) => ({ ...user, id: toName(user) })),
+    }
   );
 }
 
@@ -52,26 +55,30 @@ const disks = ({ items }: StorageList, names: Names, now: number): Html =>
     "Storage of the nodes",
     ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Largest", "Checked"],
     items.map(
-      (one) =>
+      (report) =>
         html`<tr>
-          <th scope="row"><a href="/ui/nodes/${one.node_id}">${one.node_id}</a></th>
-          <td>${one.mode}${storageMeaning(one) === "" ? "" : `: ${storageMeaning(one)}`}</td>
+          <th scope="row"><a href="/ui/nodes/${report.node_id}">${report.node_id}</a></th>
+          <td>
+            ${report.mode}${storageMeaning(report) === "" ? "" : `: ${storageMeaning(report)}`}
+          </td>
           <td>
             <meter
               min="0"
               max="100"
               high="85"
-              value="${Math.round(one.usage_pct)}"
-              aria-label="Disk of ${one.node_id} used"
+              value="${Math.round(report.usage_pct)}"
+              aria-label="Disk of ${report.node_id} used"
             ></meter>
-            ${Math.round(one.usage_pct)} %
+            ${Math.round(report.usage_pct)} %
           </td>
-          <td>${formatSize(one.free_bytes)} of ${formatSize(one.total_bytes)}</td>
-          <td>${consumersText(one.held_by) || (one.held_by === undefined ? "unknown" : "none")}</td>
+          <td>${formatSize(report.free_bytes)} of ${formatSize(report.total_bytes)}</td>
           <td>
-            ${largestObjectsText(withNames(one.largest, names), 3) || (one.largest === undefined ? "unknown" : "none")}
+            ${consumersText(report.held_by) || (report.held_by === undefined ? "unknown" : "none")}
           </td>
-          <td>${timeAgo(new Date(one.last_updated_at * 1_000).toISOString(), now)}</td>
+          <td>
+            ${largestObjectsText(withNames(report.largest, names), 3) || (report.largest === undefined ? "unknown" : "none")}
+          </td>
+          <td>${timeAgo(new Date(report.last_updated_at * 1_000).toISOString(), now)}</td>
         </tr>`,
     ),
   );
@@ -86,15 +93,15 @@ const packTotals = (all: readonly NodePacks[]): Html =>
     "Packs of the nodes",
     ["Node", "Images", "Packs", "Without sharing", "Unused"],
     all.map(
-      (one) =>
+      (packs) =>
         html`<tr>
-          <th scope="row"><a href="/ui/nodes/${one.node_id}">${one.node_id}</a></th>
-          <td>${one.images}</td>
-          <td>${formatSize(one.bytes)}</td>
-          <td>${formatSize(one.unshared_bytes)}</td>
+          <th scope="row"><a href="/ui/nodes/${packs.node_id}">${packs.node_id}</a></th>
+          <td>${packs.images}</td>
+          <td>${formatSize(packs.bytes)}</td>
+          <td>${formatSize(packs.unshared_bytes)}</td>
           <td>
-            ${formatSize(one.unused_bytes)}
-            ${one.problem === undefined ? nothing : html`<p class="err">${one.problem}</p>`}
+            ${formatSize(packs.unused_bytes)}
+            ${packs.problem === undefined ? nothing : html`<p class="err">${packs.problem}</p>`}
           </td>
         </tr>`,
     ),
@@ -141,16 +148,16 @@ const artifacts = ({ items }: GcReport, now: number): Html =>
     "Unreferenced artifacts",
     ["Artifact", "Status", "Why", "Due", "On nodes"],
     items.slice(0, LISTED).map(
-      (one) =>
+      (report) =>
         html`<tr>
           <th scope="row">
-            <a href="/ui/artifacts/${one.artifact_id}"><code>${one.artifact_id}</code></a>
+            <a href="/ui/artifacts/${report.artifact_id}"><code>${report.artifact_id}</code></a>
           </th>
-          <td>${one.status}</td>
-          <td>${one.why}</td>
-          <td>${timeAgo(one.due_at, now)}</td>
+          <td>${report.status}</td>
+          <td>${report.why}</td>
+          <td>${timeAgo(report.due_at, now)}</td>
           <td>
-            ${one.nodes.map(({ node_id, bytes }) => `${node_id} ${formatSize(bytes)}`).join(", ")}
+            ${report.nodes.map(({ node_id, bytes }) => `${node_id} ${formatSize(bytes)}`).join(", ")}
           </td>
         </tr>`,
     ),
@@ -161,12 +168,14 @@ const orphans = ({ orphans: found }: GcReport, now: number): Html =>
     "Orphan files",
     ["File", "Node", "Size", "Due"],
     found.slice(0, LISTED).map(
-      (one) =>
+      (orphan) =>
         html`<tr>
-          <th scope="row"><code>${one.folder}/${shortName(one.name)}</code></th>
-          <td>${one.node_id}</td>
-          <td>${formatSize(one.bytes)}</td>
-          <td>${one.kept === undefined ? timeAgo(one.due_at, now) : `never: ${one.kept}`}</td>
+          <th scope="row"><code>${orphan.folder}/${shortName(orphan.name)}</code></th>
+          <td>${orphan.node_id}</td>
+          <td>${formatSize(orphan.bytes)}</td>
+          <td>
+            ${orphan.kept === undefined ? timeAgo(orphan.due_at, now) : `never: ${orphan.kept}`}
+          </td>
         </tr>`,
     ),
   );
@@ -176,12 +185,12 @@ const unusable = (found: readonly Unusable[]): Html =>
     "Unusable data that is kept",
     ["Name", "Node", "Reason", "What to do"],
     found.slice(0, LISTED).map(
-      (one) =>
+      (unusable) =>
         html`<tr>
-          <th scope="row"><code>${one.name}</code></th>
-          <td>${one.node_id}</td>
-          <td>${one.reason}</td>
-          <td>${one.advice}</td>
+          <th scope="row"><code>${unusable.name}</code></th>
+          <td>${unusable.node_id}</td>
+          <td>${unusable.reason}</td>
+          <td>${unusable.advice}</td>
         </tr>`,
     ),
   );
@@ -193,14 +202,14 @@ const evictions = ({ evictions: due }: GcReport): Html =>
     "Copies to be removed for disk space",
     ["Artifact", "Node", "Size", "Why"],
     due.slice(0, LISTED).map(
-      (one) =>
+      (eviction) =>
         html`<tr>
           <th scope="row">
-            <a href="/ui/artifacts/${one.artifact_id}"><code>${one.artifact_id}</code></a>
+            <a href="/ui/artifacts/${eviction.artifact_id}"><code>${eviction.artifact_id}</code></a>
           </th>
-          <td>${one.node_id}</td>
-          <td>${formatSize(one.bytes)}</td>
-          <td>${one.why}</td>
+          <td>${eviction.node_id}</td>
+          <td>${formatSize(eviction.bytes)}</td>
+          <td>${eviction.why}</td>
         </tr>`,
     ),
   );

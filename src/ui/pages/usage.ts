@@ -117,7 +117,7 @@ const periodForm = (
     <label for="to">To</label><input type="date" id="to" name="to" value="${to}" />
     <label for="period">Rows</label
     ><select id="period" name="period">
-      ${join(USAGE_PERIODS.map((one) => html`<option value="${one}" ${one === period ? html` selected` : nothing}>${one === "total" ? "Totals" : `By ${one}`}</option>`))}
+      ${join(USAGE_PERIODS.map((other) => html`<option value="${other}" ${other === period ? html` selected` : nothing}>${other === "total" ? "Totals" : `By ${other}`}</option>`))}
     </select>
     ${sortField(sorting)}
     <button class="btn">Show</button

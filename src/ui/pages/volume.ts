@@ -83,7 +83,7 @@ export function volumePage(
           : table(
               "Snapshots",
               ["Snapshot", "Space", "Taken", actionsHead],
-              snapshots.map((one) => snapshotRow(volume, one, now)),
+              snapshots.map((snapshot) => snapshotRow(volume, snapshot, now)),
             )
       }
     </section>`;

@@ -41,7 +41,7 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
     const list = takeListPage(
       items,
       pagePath(c),
-      (one) => [one.name, one.token_id, one.role, one.project, one.state],
+      (token) => [token.name, token.token_id, token.role, token.project, token.state],
       { columns: listTokenColumns(clock.now()) },
     );
     return (
@@ -72,7 +72,7 @@ const readFormValues = (form: FormBody): AccessTokenForm => ({
 });
 
 function parseRequest({ name, role, project, templates, ttl_seconds: ttl, e2b }: AccessTokenForm) {
-  const patterns = templates.split(/[\s,]+/).filter((one) => one !== "");
+  const patterns = templates.split(/[\s,]+/).filter((word) => word !== "");
   return createAccessTokenSchema.safeParse({
     role,
     ...(name === "" ? {} : { name }),
@@ -140,7 +140,7 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   app.get("/tokens/:id/revoke", (c) => {
     const id = c.req.param("id");
-    const token = ui.services.accessTokens.list().items.find((one) => one.token_id === id);
+    const token = ui.services.accessTokens.list().items.find((token) => token.token_id === id);
     return showConfirmation(ui, c, "tokens", {
       title: `Revoke the token ${token?.name ?? id}?`,
       effects: [

@@ -88,7 +88,7 @@ export const submissionKey = (c: UiContext, form: Readonly<Record<string, string
 function registerRevoke(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   app.get("/cluster/tokens/:id/revoke", (c) => {
     const id = c.req.param("id");
-    const token = ui.services.cluster.view().tokens.find((one) => one.token_id === id);
+    const token = ui.services.cluster.view().tokens.find((token) => token.token_id === id);
     const state = token === undefined ? undefined : tokenState(token, ui.clock.now());
     return showConfirmation(ui, c, "cluster", {
       title: `Revoke join token ${id.slice(0, 8)}?`,

@@ -30,7 +30,7 @@ export function registerHistory(app: Hono<UiEnv>, ui: Ui): void {
       project: given("project") ?? c.get("access").caller?.project,
       sandbox: given("sandbox"),
     };
-    const range = HISTORY_RANGES.find((one) => one === given("range")) ?? "hour";
+    const range = HISTORY_RANGES.find((range) => range === given("range")) ?? "hour";
     const title = `Use of ${subject.sandbox ?? subject.project ?? subject.node ?? "the cluster"}`;
     const history = await readHistory(ui, c, subject, range);
     return ui.show(c, {

@@ -41,11 +41,11 @@ const ACTIONS = {
   delete: { verb: "Delete", effects: ["Its name and addresses become free."] },
 };
 
-const memberFields = (one: NetworkMember) => [
-  one.name,
-  one.sandbox_id,
-  one.address,
-  ...one.aliases,
+const memberFields = (member: NetworkMember) => [
+  member.name,
+  member.sandbox_id,
+  member.address,
+  ...member.aliases,
 ];
 
 export function registerNetworks(app: Hono<UiEnv>, ui: Ui): void {
@@ -67,7 +67,11 @@ export function registerNetworks(app: Hono<UiEnv>, ui: Ui): void {
           takeListPage(
             services.networks.list(),
             pagePath(c),
-            (one) => [networkKey(one), one.subnet, ...one.members.flatMap(memberFields)],
+            (network) => [
+              networkKey(network),
+              network.subnet,
+              ...network.members.flatMap(memberFields),
+            ],
             { columns: NETWORK_COLUMNS },
           ),
           clock.now(),

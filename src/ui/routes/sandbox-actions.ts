@@ -30,7 +30,7 @@ function register(
       problem,
     } as const;
     const nodes = ui.services.nodes.list();
-    const project = ui.services.projects.list().find((one) => one.name === box.project);
+    const project = ui.services.projects.list().find((project) => project.name === box.project);
     const described = text(box, nodes, project ?? {});
     const words = { ...described, blocked: findObstacle(name, box, nodes) ?? described.blocked };
     return showConfirmation(ui, c, "sandboxes", { ...what, ...words }, problem ? 422 : 200);

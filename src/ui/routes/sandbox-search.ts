@@ -34,10 +34,10 @@ export function readSandboxSorting(
       Status: byStatus(({ status, end, main, node_id }) =>
         shownStatus({ status, end, main, unreachable: down.has(node_id) }),
       ),
-      Sandbox: byText((one) => one.name ?? one.sandbox_id),
-      Template: byText((one) => names.template(one.template_id)),
-      Node: byText((one) => one.node_id),
-      Started: byTime((one) => one.created_at),
+      Sandbox: byText((sandbox) => sandbox.name ?? sandbox.sandbox_id),
+      Template: byText((sandbox) => names.template(sandbox.template_id)),
+      Node: byText((sandbox) => sandbox.node_id),
+      Started: byTime((sandbox) => sandbox.created_at),
     },
     "-started",
   );
@@ -111,7 +111,7 @@ async function listSorted(
   { text, filter: { next_token, ...filter } }: SandboxQuery,
   order: ListOrder<SandboxSummary>,
 ): Promise<SandboxResults> {
-  const getKey = (one: SandboxSummary) => `${one.created_at} ${one.sandbox_id}`;
+  const getKey = (sandbox: SandboxSummary) => `${sandbox.created_at} ${sandbox.sandbox_id}`;
   const request = { order, size: PAGE_ROWS, next_token, getKey };
   if (needsNodes(text, filter)) {
     const found = await readMatches(services, { text, filter }, Infinity);

@@ -54,7 +54,7 @@ async function measure(
   const found = await Promise.allSettled(
     boxes.filter(isMeasurable).map(async (box) => [box.sandbox_id, await read(box)] as const),
   );
-  return new Map(found.flatMap((one) => (one.status === "fulfilled" ? [one.value] : [])));
+  return new Map(found.flatMap((result) => (result.status === "fulfilled" ? [result.value] : [])));
 }
 
 const CONFIG_TIMEOUT_MS = 3_000;

@@ -71,7 +71,7 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
           takeListPage(
             services.secrets.list(),
             pagePath(c),
-            (one) => [qualifiedName(one.project, one.name), ...one.hosts],
+            (secret) => [qualifiedName(secret.project, secret.name), ...secret.hosts],
             { columns: SECRET_COLUMNS },
           ),
           clock.now(),
@@ -153,7 +153,7 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
     const users = takeListPage(
       items,
       pagePath(c),
-      (one) => [one.name, one.sandbox_id, one.node_id],
+      (user) => [user.name, user.sandbox_id, user.node_id],
       { columns: USER_COLUMNS },
     );
     return ui.show(c, {

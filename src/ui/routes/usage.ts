@@ -14,7 +14,8 @@ function readRequest(c: UiContext, now: number) {
   const { from, to, period: wanted } = c.req.query();
   const project = c.req.query("project") || c.get("access").caller?.project;
   const period =
-    USAGE_PERIODS.find((one) => one === wanted) ?? (project === undefined ? undefined : "day");
+    USAGE_PERIODS.find((period) => period === wanted) ??
+    (project === undefined ? undefined : "day");
   // The last day belongs to the period.
   const until = to
     ? new Date(Date.parse(auditTime(to, now, "until")) + DAY_MS).toISOString()

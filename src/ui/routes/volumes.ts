@@ -33,7 +33,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
     const json = redirectToJson(c, "/v1/volumes");
     if (json !== undefined) return json;
     const { items, unanswered } = await services.volumes.list();
-    const list = takeListPage(items, pagePath(c), (one) => [volumeKey(one), one.node_id], {
+    const list = takeListPage(items, pagePath(c), (volume) => [volumeKey(volume), volume.node_id], {
       columns: VOLUME_COLUMNS,
     });
     return ui.show(c, {

@@ -67,9 +67,14 @@ export function registerWebhooks(app: Hono<UiEnv>, ui: Ui): void {
     const json = redirectToJson(c, "/v1/webhooks");
     if (json !== undefined) return json;
     const { items, unanswered } = await visitorWebhooks(ui, c).list();
-    const list = takeListPage(items, pagePath(c), (one) => [one.name, one.origin, ...one.events], {
-      columns: WEBHOOK_COLUMNS,
-    });
+    const list = takeListPage(
+      items,
+      pagePath(c),
+      (webhook) => [webhook.name, webhook.origin, ...webhook.events],
+      {
+        columns: WEBHOOK_COLUMNS,
+      },
+    );
     return ui.show(c, {
       title: "Webhooks",
       tone: "idle",

@@ -138,7 +138,9 @@ async function showNode(
   of: { id: string; node: string; section: "templates" | "snapshots"; href: string },
 ): Promise<Response> {
   const { id, node, section, href } = of;
-  const why = (await ui.services.templates.explain(id)).nodes.find((one) => one.node_id === node);
+  const why = (await ui.services.templates.explain(id)).nodes.find(
+    (other) => other.node_id === node,
+  );
   if (why === undefined) throw new AppError("node_not_found", `there is no node ${node}`);
   const title = why.ready ? `It is ready on ${node}` : `Why is it not ready on ${node}?`;
   const job = findJob(ui.services, ui.services.templates.get(id).job_id);

@@ -7,7 +7,9 @@ import type { Message } from "./protobuf.ts";
 const REFUSED = ["push", "rewrite-timestamp"];
 
 function readExporters(request: Message) {
-  const listed = request.messages(13).map((one) => ({ type: one.text(1), options: one.map(2) }));
+  const listed = request
+    .messages(13)
+    .map((message) => ({ type: message.text(1), options: message.map(2) }));
   // BuildKit's request also has fields for a single exporter, which some of its clients use.
   return listed.length > 0 || request.text(3) === ""
     ? listed

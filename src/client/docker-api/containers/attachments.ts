@@ -41,7 +41,7 @@ export const sendOutput = (
 ) =>
   Promise.all(
     attachments
-      .filter((one) => one[source])
+      .filter((attachment) => attachment[source])
       .map(({ call, isTerminal }) => call.output(source, bytes, isTerminal)),
   );
 

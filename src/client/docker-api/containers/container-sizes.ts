@@ -24,5 +24,7 @@ export async function measureContainers(
     const SizeRw = stats?.disk_host_bytes ?? 0;
     return { SizeRw, SizeRootFs: SizeRw + (image?.size_bytes ?? 0) };
   };
-  return new PQueue({ concurrency: 8 }).addAll(containers.map((one) => () => measure(one)));
+  return new PQueue({ concurrency: 8 }).addAll(
+    containers.map((container) => () => measure(container)),
+  );
 }

@@ -43,11 +43,11 @@ export function toContainerState({ sandbox, stored }: Container, nowMs: number) 
     Health: main.health && {
       Status: isRunning ? main.health : "unhealthy",
       FailingStreak: stored.health?.failures ?? 0,
-      Log: (stored.health?.checks ?? []).map((one) => ({
-        Start: one.started_at,
-        End: one.ended_at,
-        ExitCode: one.exit_code,
-        Output: one.output,
+      Log: (stored.health?.checks ?? []).map((check) => ({
+        Start: check.started_at,
+        End: check.ended_at,
+        ExitCode: check.exit_code,
+        Output: check.output,
       })),
     },
   };

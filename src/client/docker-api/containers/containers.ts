@@ -160,7 +160,7 @@ export class Containers {
    * @param mayFit selects containers before their configuration is fetched
    */
   async list(mayFit: (outline: Container) => boolean = () => true): Promise<Container[]> {
-    const sandboxes = (await this.#listSandboxes()).filter((one) => mayFit(toOutline(one)));
+    const sandboxes = (await this.#listSandboxes()).filter((sandbox) => mayFit(toOutline(sandbox)));
     const configs = await readListedConfigs(this.#client, sandboxes);
     const tasks = sandboxes.map(
       (sandbox) => async () =>
@@ -200,7 +200,7 @@ export class Containers {
       (await findByShortId(
         text,
         () => this.#listSandboxes(),
-        (one) => one.sandbox_id,
+        (sandbox) => sandbox.sandbox_id,
       ));
     return sandbox !== undefined && this.#isOwn(sandbox) ? this.#complete(sandbox) : undefined;
   }

@@ -105,11 +105,12 @@ export class EngineEvents {
   publishChanges(before: Container | undefined, now: Container): void {
     let connected = before && isMainRunning(before.sandbox) ? listNetworks(before) : [];
     const connect = (wanted: NamedNetwork[]): void => {
-      const isNotIn = (all: NamedNetwork[]) => (one: NamedNetwork) =>
-        all.every(({ network_id }) => network_id !== one.network_id);
-      for (const one of connected.filter(isNotIn(wanted)))
-        this.publishNetwork("disconnect", one, now);
-      for (const one of wanted.filter(isNotIn(connected))) this.publishNetwork("connect", one, now);
+      const isNotIn = (all: NamedNetwork[]) => (network: NamedNetwork) =>
+        all.every(({ network_id }) => network_id !== network.network_id);
+      for (const network of connected.filter(isNotIn(wanted)))
+        this.publishNetwork("disconnect", network, now);
+      for (const network of wanted.filter(isNotIn(connected)))
+        this.publishNetwork("connect", network, now);
       connected = wanted;
     };
     for (const action of listActions(before?.sandbox, now.sandbox)) {

@@ -72,7 +72,7 @@ async function loadEntry(
   identity: ImageIdentity,
 ): Promise<ImageInfo> {
   const { client } = engine;
-  const known = (await listImages(client)).find((one) => getIdentity(one).id === identity.id);
+  const known = (await listImages(client)).find((image) => getIdentity(image).id === identity.id);
   // Any archive can note any id, so such an image never stands in for the original.
   const mayReuse = identity.unverified === true || known?.identity?.unverified !== true;
   const request = { image, identity, same_as: mayReuse ? known?.template_id : undefined };

@@ -63,10 +63,10 @@ export async function findImage(client: Client, text: string): Promise<ImageInfo
     ignoreErrors("image_not_found", "invalid_image_reference"),
   );
   if (named?.[0] !== undefined || !/^[0-9a-f]{1,64}$/.test(bare)) return named?.[0];
-  const found = (await listImages(client)).filter((one) =>
-    getIdentity(one).id.startsWith(`sha256:${bare}`),
+  const found = (await listImages(client)).filter((image) =>
+    getIdentity(image).id.startsWith(`sha256:${bare}`),
   );
-  if (new Set(found.map((one) => getIdentity(one).id)).size > 1)
+  if (new Set(found.map((image) => getIdentity(image).id)).size > 1)
     throw new DockerError(400, `multiple IDs found with provided prefix: ${bare}`);
   return found[0];
 }
@@ -218,7 +218,7 @@ export async function removeImage(engine: Engine, name: string, options: RemoveI
   });
   if (image !== undefined) publishRemoval(engine, image, { untagged, deleted });
   return [
-    ...untagged.map((one) => ({ Untagged: shortName(one) })),
+    ...untagged.map((name) => ({ Untagged: shortName(name) })),
     ...(deleted === undefined ? [] : [{ Deleted: image?.identity?.id ?? toImageId(deleted) }]),
   ];
 }

@@ -58,7 +58,10 @@ async function findNeededLayers(engine: Engine, images: readonly ArchivedImage[]
   const needed = new Set<string>();
   for (const { layers, diffIds } of images) {
     const candidates = known
-      .map((one) => ({ id: one.template_id, count: countCommon(diffIds, getIdentity(one).layers) }))
+      .map((image) => ({
+        id: image.template_id,
+        count: countCommon(diffIds, getIdentity(image).layers),
+      }))
       .filter(({ count }) => count > 0)
       .sort((a, b) => b.count - a.count);
     let converted = 0;
@@ -84,7 +87,7 @@ export async function createThinArchive(
   const entries = [];
   for (const { config, layers } of images) {
     const converted = [];
-    for (const path of layers.filter((one) => !needed.has(one))) {
+    for (const path of layers.filter((layer) => !needed.has(layer))) {
       const file = await archive.find(path);
       const compression = sniffCompression(await file.start(MAGIC_BYTES)) ?? "none";
       converted.push({ path, size: file.sizeBytes, compression });

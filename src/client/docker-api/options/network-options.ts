@@ -64,7 +64,7 @@ export function toNetworkRequest(given: z.infer<typeof networkOptionsSchema>) {
   const { Driver, IPAM, Options = {}, Attachable = false } = given;
   const ranges = IPAM?.Config ?? [];
   const isV6 = ({ Subnet = "" }: z.infer<typeof rangeSchema>) => Subnet.includes(":");
-  const [range, another] = ranges.filter((one) => !isV6(one));
+  const [range, another] = ranges.filter((range) => !isV6(range));
   refuseOthers(given, networkOptionsSchema, "a network");
   refuseOthers(IPAM, ipamSchema, "a network");
   refuseOthers(range, rangeSchema, "a network");

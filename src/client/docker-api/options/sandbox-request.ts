@@ -161,7 +161,7 @@ export function toSandboxRequest(
   const guest = {
     ...options,
     mac_address: findMacAddress(config)?.toLowerCase().replaceAll("-", ":"),
-    tmpfs: tmpfs.map((one) => withBindMode(one, [...binds, ...volumes, ...tmpfs])),
+    tmpfs: tmpfs.map((mount) => withBindMode(mount, [...binds, ...volumes, ...tmpfs])),
     folders: binds.map(toGuestFolder),
   };
   const request = toContainerRequest(

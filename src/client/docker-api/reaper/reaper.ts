@@ -48,7 +48,9 @@ export class Reaper {
     const { list, sessionId, timeouts, warn } = this.#deps;
     const isOfSession = ({ labels }: Removable) =>
       sessionId !== undefined && SESSION_LABELS.some((name) => labels?.[name] === sessionId);
-    this.#spared = new Set((await list()).filter((one) => !isOfSession(one)).map(({ key }) => key));
+    this.#spared = new Set(
+      (await list()).filter((removable) => !isOfSession(removable)).map(({ key }) => key),
+    );
     this.ended.throwIfAborted();
     await once(this.#server.listen(port, REAPER_HOST), "listening");
     this.#server.on("error", (error) => warn(errorText(error)));
@@ -80,7 +82,7 @@ export class Reaper {
     socket.on("data", (text: string) => {
       const lines = (rest + text).split("\n");
       rest = lines.pop() ?? "";
-      for (const line of lines.map((one) => one.trim()).filter(Boolean)) {
+      for (const line of lines.map((line) => line.trim()).filter(Boolean)) {
         if (!this.#addFilter(line)) return void socket.destroy();
         socket.write("ACK\n");
       }
@@ -130,8 +132,10 @@ export class Reaper {
       due ??= await list().then((all) => new Set(all.filter(isDue)), report("list the objects"));
       // The next reaper may get the same labels, so it must not start before the list is made.
       if (due !== undefined || left === 0) this.#ended.abort();
-      for (const one of due ?? [])
-        await one.remove().then(() => due?.delete(one), report(`remove ${one.key}`));
+      for (const removable of due ?? [])
+        await removable
+          .remove()
+          .then(() => due?.delete(removable), report(`remove ${removable.key}`));
       if (due?.size === 0 || left === 0) return;
       await clock.sleep(RETRY.pauseMs);
     }

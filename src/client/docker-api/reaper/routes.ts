@@ -72,8 +72,8 @@ function listReapers(all: Iterable<ReaperContainer>, call: Exchange) {
   });
   const showsAll = call.flag("all") || names.includes("status");
   return [...all]
-    .filter((one) => (showsAll || one.isRunning) && fits(one))
-    .map((one) => one.summarize());
+    .filter((container) => (showsAll || container.isRunning) && fits(container))
+    .map((container) => container.summarize());
 }
 
 async function describeImage({ client }: Engine, name: string) {

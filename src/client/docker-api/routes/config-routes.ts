@@ -117,7 +117,7 @@ async function startSandbox(
   if (mounts.binds.length > 0)
     checkClientDataSize({ ...planned, binds: mounts.binds }, signatures.origin);
   const request = toSandboxRequest(given, image, mounts);
-  const links = networks?.find((one) => one.name === LINKS_NETWORK)?.links;
+  const links = networks?.find((network) => network.name === LINKS_NETWORK)?.links;
   // A link's variables contain the container's name, so the name cannot be the later id.
   const name =
     call.text("name").replace(/^\//, "") ||
@@ -140,7 +140,7 @@ async function startSandbox(
     name: name || undefined,
     networks,
     default_network:
-      (networks ?? []).every((one) => one.name === LINKS_NETWORK) ||
+      (networks ?? []).every((network) => network.name === LINKS_NETWORK) ||
       config.HostConfig.NetworkMode === "bridge",
     node: ANY_NODE,
     // The daemon derives a size from each limit.

@@ -21,10 +21,11 @@ export async function reportDiskUsage(engine: Engine) {
     LayersSize: totalBytes,
     Images: images.map((image) => ({
       ...summarizeImage(image, shared.get(image.template_id)),
-      Containers: containers.filter((one) => getTemplateId(one) === image.template_id).length,
+      Containers: containers.filter((container) => getTemplateId(container) === image.template_id)
+        .length,
     })),
-    Containers: containers.map((one, at) => ({
-      ...summarizeContainer(one, io.clock.now()),
+    Containers: containers.map((container, at) => ({
+      ...summarizeContainer(container, io.clock.now()),
       ...sizes[at],
     })),
     Volumes: volumes.map((volume) => ({

@@ -166,7 +166,7 @@ export const imageRoutes: EngineRoutes = {
   },
   async "DELETE /images/*"(engine, call, text) {
     const { template_id, names } = await getImage(engine.client, text);
-    const name = names.find((one) => isSameName(one, text)) ?? template_id;
+    const name = names.find((name) => isSameName(name, text)) ?? template_id;
     const conflict = (why: string) =>
       `conflict: unable to delete ${text} (must be forced) - image is ${why}`;
     return removeImage(engine, name, { force: call.flag("force") })

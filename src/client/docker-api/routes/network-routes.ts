@@ -75,7 +75,7 @@ const describe = (network: NetworkRecord) => ({
 });
 
 export const listNetworks = async ({ client, project }: Engine) =>
-  (await client.call("GET /v1/networks")).items.filter((one) => one.project === project);
+  (await client.call("GET /v1/networks")).items.filter((network) => network.project === project);
 
 /** Like volumes, other networks can be used by their name. */
 export const isDockers = (network: NetworkRecord): boolean =>
@@ -88,7 +88,7 @@ async function getNetwork(engine: Engine, text: string, status = 404): Promise<N
     (await findByShortId(
       text,
       async () => all,
-      (one) => one.network_id,
+      (network) => network.network_id,
     ));
   if (found !== undefined) return found;
   if (BUILT_IN.some(({ Name }) => Name === text))
@@ -182,7 +182,7 @@ async function changeMember(
   if (method === "PUT") await assertMayJoin(engine, network);
   if (config.HostConfig.NetworkMode === "none")
     throw new DockerError(400, "a container with the network none cannot be connected to networks");
-  const isMember = stored.networks?.some((one) => one.name === name) === true;
+  const isMember = stored.networks?.some((network) => network.name === name) === true;
   if (method === "PUT" && isMember && isMainRunning(sandbox))
     throw new DockerError(403, `endpoint with name ${own} already exists in network ${name}`);
   if (method === "DELETE" && !isMember)
@@ -210,7 +210,7 @@ export const dockerNetworkRoutes: EngineRoutes = {
         driver: (_network, value) => value === COMMON.Driver,
         scope: (_network, value) => value === COMMON.Scope,
         type: ({ Name }, value) =>
-          BUILT_IN.some((one) => one.Name === Name) === (value === "builtin"),
+          BUILT_IN.some((network) => network.Name === Name) === (value === "builtin"),
       },
     );
     return [...BUILT_IN, ...(await listNetworks(engine)).filter(isDockers).map(describe)].filter(

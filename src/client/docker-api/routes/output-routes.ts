@@ -20,7 +20,7 @@ import { attachProcess } from "../../sandboxes/processes/remote-process.ts";
 /** Undefined if the command has ended. */
 async function findMainProcess(client: Client, { params }: Container) {
   const { items } = await client.call("GET /v1/sandboxes/{id}/processes", { params });
-  const main = items.find((one) => one.main !== undefined);
+  const main = items.find((process) => process.main !== undefined);
   return main && { ...params, pid: main.pid };
 }
 

@@ -41,13 +41,17 @@ export const pruneRoutes: EngineRoutes = {
     const result = { ContainersDeleted: [] as string[], SpaceReclaimed: 0 };
     for (const { id } of await containers.list(({ sandbox }) => !sandbox.unreachable)) {
       // The earlier deletions have taken time, in which it may have been started.
-      const one = await containers.find(id);
-      if (one === undefined || toContainerState(one, io.clock.now()).Running || !fits(one.sandbox))
+      const container = await containers.find(id);
+      if (
+        container === undefined ||
+        toContainerState(container, io.clock.now()).Running ||
+        !fits(container.sandbox)
+      )
         continue;
       const { disk_host_bytes = 0 } = await client.call("GET /v1/sandboxes/{id}/stats", {
-        params: one.params,
+        params: container.params,
       });
-      await watch.change(one, () => containers.delete(one.sandbox, { volumes: false }));
+      await watch.change(container, () => containers.delete(container.sandbox, { volumes: false }));
       result.ContainersDeleted.push(id);
       result.SpaceReclaimed += disk_host_bytes;
     }
@@ -69,7 +73,7 @@ export const pruneRoutes: EngineRoutes = {
         !(keepsNamed && names.length > 0) &&
         fits({ created_at, labels: config.labels }),
     );
-    const dockerIds = new Map(unused.map((one) => [one.template_id, getIdentity(one).id]));
+    const dockerIds = new Map(unused.map((image) => [image.template_id, getIdentity(image).id]));
     const { images, freed_bytes } = await prune(client, { images: [...dockerIds.keys()] });
     const ImagesDeleted = images.flatMap(({ untagged, deleted }) => [
       ...untagged.map((name) => ({ Untagged: shortName(name) })),

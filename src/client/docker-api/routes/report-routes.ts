@@ -111,7 +111,9 @@ async function followEvents({ io: { clock }, events }: Engine, call: Exchange): 
 async function info({ io, client, containers, signatures: { origin } }: Engine) {
   // A project's token may not list the nodes.
   const nodes = (await listAll(client, "GET /v1/nodes").catch(ignoreErrors("forbidden"))) ?? [];
-  const states = (await containers.list()).map((one) => toContainerState(one, io.clock.now()));
+  const states = (await containers.list()).map((container) =>
+    toContainerState(container, io.clock.now()),
+  );
   return {
     // As for signatures, the machine and the socket identify a docker-api across its restarts.
     ID: hash("sha256", `${origin.host} ${origin.socket}`).replace(

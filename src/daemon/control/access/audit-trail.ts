@@ -110,8 +110,8 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
   serveRpc(transport, auditProtocol, handlers);
   const client = createRpcClient(deps, auditProtocol, handlers);
   /** Returns the responses of the nodes, and the reasons of those that gave none. */
-  const callAll = async <T>(nodes: readonly string[], one: (nodeId: string) => Promise<T>) => {
-    const settled = await Promise.allSettled(nodes.map(one));
+  const callAll = async <T>(nodes: readonly string[], askNode: (nodeId: string) => Promise<T>) => {
+    const settled = await Promise.allSettled(nodes.map(askNode));
     const responses: T[] = [];
     const unanswered: { node_id: string; reason: string }[] = [];
     settled.forEach((result, at) => {
@@ -161,12 +161,12 @@ export function createAuditTrail(deps: AuditTrailDeps): AuditTrail {
       const { responses } = await callAll(others, (other) =>
         client.call(other, "noted", { node_id }),
       );
-      const noted = distinct(responses.flatMap((one) => one.noted));
+      const noted = distinct(responses.flatMap((response) => response.noted));
       const verdict = await client.call(node_id, "verify", { noted });
       return { ...verdict, node_id, witnessed: noted.length };
     });
     const { responses: nodes, unanswered } = checked;
-    return { intact: nodes.every((one) => one.intact), nodes, unanswered };
+    return { intact: nodes.every((node) => node.intact), nodes, unanswered };
   };
 
   let published: AuditHead | undefined;

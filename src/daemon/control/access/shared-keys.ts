@@ -88,11 +88,13 @@ export function shareIdempotencyKeys(
       const request = { key, body_hash, address };
       const others = listReachable();
       const results = await Promise.allSettled(others.map((id) => rpc.call(id, "find", request)));
-      const [replay] = results.flatMap((one) =>
-        one.status === "fulfilled" && one.value.found ? [one.value] : [],
+      const [replay] = results.flatMap((result) =>
+        result.status === "fulfilled" && result.value.found ? [result.value] : [],
       );
-      const failures = results.flatMap((one) =>
-        one.status === "rejected" && !wasNeverSent(one.reason) ? [one.reason as unknown] : [],
+      const failures = results.flatMap((result) =>
+        result.status === "rejected" && !wasNeverSent(result.reason)
+          ? [result.reason as unknown]
+          : [],
       );
       const refusal = failures.find((error) => REFUSALS.some((code) => isAppError(error, code)));
       if (replay === undefined && failures.length === 0) return own;

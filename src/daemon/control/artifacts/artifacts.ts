@@ -360,7 +360,10 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       // This node has once given up a spare copy, and its new copy would not count.
       await records.update("artifact", id, (current) =>
         current?.status === "READY"
-          ? { ...current, cleaned_by: current.cleaned_by?.filter((one) => one !== facts.nodeId) }
+          ? {
+              ...current,
+              cleaned_by: current.cleaned_by?.filter((nodeId) => nodeId !== facts.nodeId),
+            }
           : undefined,
       );
     });

@@ -93,8 +93,8 @@ export function createCollection(deps: CollectionDeps): Collection {
     const byDigest = groupBy(seen, ({ artifact }) => artifact.digest);
     const countFreed = createFreedCounter(deps.catalog, seen);
     const items: Item[] = [];
-    for (const one of seen) {
-      const item = toItem(deps.catalog, one, byDigest, countFreed);
+    for (const observation of seen) {
+      const item = toItem(deps.catalog, observation, byDigest, countFreed);
       if (item === undefined) continue;
       const mayStep = item.step !== "none" && (isInTouch || !takesAway(item.step));
       items.push(dryRun || !mayStep ? item : await carryOut(item));
@@ -157,16 +157,16 @@ async function findReclaimable(
   const settled = await Promise.allSettled(
     names.map((name) => diskRpc.reclaimable(name, sweep, remove)),
   );
-  const found = settled.flatMap((one) => (one.status === "fulfilled" ? [one.value] : []));
-  const trimmed_bytes = found.reduce((sum, one) => sum + (one.trimmed_bytes ?? 0), 0);
+  const found = settled.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+  const trimmed_bytes = found.reduce((sum, report) => sum + (report.trimmed_bytes ?? 0), 0);
   return {
     ...(trimmed_bytes > 0 && { trimmed_bytes }),
     orphans: found.flatMap(({ orphans }) => orphans),
     unusable: found.flatMap(({ unusable = [] }) => unusable),
     evictions: found.flatMap(({ evictions }) => evictions),
-    unanswered: settled.flatMap((one, at) =>
-      one.status === "rejected"
-        ? [{ node_id: names[at] ?? "", reason: errorText(one.reason) }]
+    unanswered: settled.flatMap((result, at) =>
+      result.status === "rejected"
+        ? [{ node_id: names[at] ?? "", reason: errorText(result.reason) }]
         : [],
     ),
   };
@@ -184,10 +184,10 @@ function createFreedCounter(catalog: Catalog, seen: readonly Seen[]) {
     for (const { key } of parts) counted.add(`${nodeId} ${key}`);
     return freed;
   };
-  for (const one of seen.some(isUnneeded) ? seen : []) {
-    if (one.artifact.parts === undefined || isUnneeded(one)) continue;
-    for (const { owner, value } of catalog.list("holding", { id: one.artifact.artifact_id }))
-      if (value !== undefined) count(owner, one.artifact);
+  for (const observed of seen.some(isUnneeded) ? seen : []) {
+    if (observed.artifact.parts === undefined || isUnneeded(observed)) continue;
+    for (const { owner, value } of catalog.list("holding", { id: observed.artifact.artifact_id }))
+      if (value !== undefined) count(owner, observed.artifact);
   }
   return count;
 }
@@ -195,13 +195,13 @@ function createFreedCounter(catalog: Catalog, seen: readonly Seen[]) {
 /** Describes the artifact's collection, or returns undefined if the artifact is in use. */
 function toItem(
   catalog: Catalog,
-  one: Seen,
+  seen: Seen,
   byDigest: ReadonlyMap<string, readonly Seen[]>,
   countFreed: ReturnType<typeof createFreedCounter>,
 ): Item | undefined {
-  const { artifact, sight } = one;
+  const { artifact, sight } = seen;
   const step = gcStep(artifact, sight);
-  const isGoing = isUnneeded(one);
+  const isGoing = isUnneeded(seen);
   if (step === "none" && !isGoing) return undefined;
   const holdings = isGoing ? [...catalog.list("holding", { id: artifact.artifact_id })] : [];
   return {

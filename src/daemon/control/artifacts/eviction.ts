@@ -225,7 +225,9 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     due: () =>
       excess() === 0
         ? []
-        : chooseEvictions(candidates(), excess()).map(({ sinceMs: _since, ...one }) => one),
+        : chooseEvictions(candidates(), excess()).map(
+            ({ sinceMs: _since, ...eviction }) => eviction,
+          ),
     reclaim: (bytes, isEssential) => reclaim(bytes, isEssential ? "essential write" : "write"),
     expectedBytes: () => sumBytes(listReturnable(drops?.list() ?? [])) + pendingBytes(),
     async relieve() {

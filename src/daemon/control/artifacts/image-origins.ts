@@ -113,10 +113,10 @@ export class ImageOrigins {
   async #find(artifact: ArtifactRecord): Promise<Origin> {
     const { records, provenances, planInjection } = this.#deps;
     const template = [...records.list("template")].find(
-      (one) =>
-        one.artifact_id === artifact.artifact_id &&
-        one.kind === "template" &&
-        one.imported_at === undefined,
+      (template) =>
+        template.artifact_id === artifact.artifact_id &&
+        template.kind === "template" &&
+        template.imported_at === undefined,
     );
     // The record of an imported artifact may name any path or address. A build's base has no
     // template, but a member has signed where it came from.
@@ -137,7 +137,7 @@ export class ImageOrigins {
       : [undefined, ...Array.from(records.list("project"), ({ project }) => project?.name)];
     const origin = projects
       .map((project) => ({ request, injection, project, listedBy }))
-      .find((one) => this.#resolveSpec(artifact, one).buildKey === artifact.build_key);
+      .find((origin) => this.#resolveSpec(artifact, origin).buildKey === artifact.build_key);
     if (origin !== undefined) return origin;
     throw noSource("the files that were injected into it have changed: remove it and pull it anew");
   }

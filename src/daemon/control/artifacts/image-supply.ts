@@ -201,7 +201,9 @@ export class ImageSupply {
     const { records, store, onDemand, isCached } = this.#deps;
     const { artifact_id: id, digest } = artifact;
     if (store.find(id)?.digest === digest) return undefined;
-    const templates = onDemand.templates(id).flatMap((one) => records.get("template", one) ?? []);
+    const templates = onDemand
+      .templates(id)
+      .flatMap((template) => records.get("template", template) ?? []);
     if (templates.some(({ image_dropped }) => image_dropped))
       return "was dropped to free disk space";
     const isLost =
@@ -240,7 +242,7 @@ export class ImageSupply {
     const { records, onDemand } = this.#deps;
     const { artifact_id, source_image_ref } = artifact;
     const id = template?.template_id ?? onDemand.templates(artifact_id)[0] ?? artifact_id;
-    const tag = [...records.list("tag")].find((one) => one.template_id === id && one.image);
+    const tag = [...records.list("tag")].find((tag) => tag.template_id === id && tag.image);
     return `the image ${tag?.image ?? (template?.display_name || source_image_ref)} (${id})`;
   }
 

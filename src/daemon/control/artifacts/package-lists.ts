@@ -47,7 +47,12 @@ export async function encodePackages({
   packages,
   unread,
 }: PackageList): Promise<EncodedPackages> {
-  const rows = packages.map((one) => [one.kind, one.name, one.version, one.architecture]);
+  const rows = packages.map((installedPackage) => [
+    installedPackage.kind,
+    installedPackage.name,
+    installedPackage.version,
+    installedPackage.architecture,
+  ]);
   const sources = packages.map(({ source }) => (source ? [source.name, source.version] : null));
   const text = JSON.stringify({ version: 1, distribution, packages: rows, sources, unread });
   return { bytes: await promisify(gzip)(text), digest: computeDigest(text) };

@@ -80,7 +80,7 @@ export function listPulledImages(deps: PulledImageDeps, only?: string): PulledIm
         if (template === undefined) continue;
         if (!isPulled(template, artifact) || isPinned(deps, template)) return undefined;
         templates.push(template);
-        times.push(template.created_at, ...listRefs(deps, template).map((one) => one.last_used_at));
+        times.push(template.created_at, ...listRefs(deps, template).map((ref) => ref.last_used_at));
       }
     }
     // A pull stores its artifact a moment before its template.

@@ -72,7 +72,7 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
       log.info("an artifact's sidecar was restored", { artifact_id: id });
       await store.addSidecar(digest, { artifact });
       if (!isPublished) await publishHolding(artifact);
-    } else if (isPublished && !store.unusable().some((one) => one.digest === digest)) {
+    } else if (isPublished && !store.unusable().some((file) => file.digest === digest)) {
       log.warn("artifact's file is missing", { artifact_id: id });
       await facts.put("holding", id, undefined);
     }

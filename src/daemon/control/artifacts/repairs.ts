@@ -105,7 +105,7 @@ export class Repairs {
   }
 
   #listHeld = (): ArtifactRecord[] => this.#deps.store.inventory().map(({ artifact }) => artifact);
-  #findHeld = (digest: string) => this.#listHeld().filter((one) => one.digest === digest);
+  #findHeld = (digest: string) => this.#listHeld().filter((artifact) => artifact.digest === digest);
 
   #emit(digest: string, event: RepairEvent): void {
     for (const listener of this.#listeners) listener(digest, event);
@@ -131,7 +131,7 @@ export class Repairs {
     const isNew = !this.#damage.isConfirmed(digest);
     const others = isNew && isPacked ? await this.#findIncomplete(signal) : [];
     const found = isNew ? new Set([digest, ...others]) : [];
-    for (const one of found) this.#damage.noteDamaged(one);
+    for (const damage of found) this.#damage.noteDamaged(damage);
     if (isNew) this.#emit(digest, "damaged");
     try {
       await this.#fetchLost(digest, isPacked, signal);
@@ -150,8 +150,8 @@ export class Repairs {
       throw error;
     } finally {
       // Not earlier, because one repair usually serves them all.
-      for (const one of others)
-        if (one !== digest && this.#damage.isConfirmed(one)) this.#emit(one, "damaged");
+      for (const other of others)
+        if (other !== digest && this.#damage.isConfirmed(other)) this.#emit(other, "damaged");
     }
   }
 
@@ -221,7 +221,7 @@ export class Repairs {
   #listDamagedOthers(digest: string): ArtifactRecord[] {
     const turnOf = (source: ArtifactRecord) => this.#turns.get(source) ?? 0;
     return this.#listHeld()
-      .filter((one) => one.digest !== digest && this.#damage.isConfirmed(one.digest))
+      .filter((artifact) => artifact.digest !== digest && this.#damage.isConfirmed(artifact.digest))
       .sort((a, b) => turnOf(a) - turnOf(b) || a.data_bytes - b.data_bytes);
   }
 
@@ -233,10 +233,15 @@ export class Repairs {
     // The lost chunks are in none of the layers that an intact image has.
     const intactParts = this.#listHeld()
       .filter(({ digest }) => held.has(digest) && !this.#damage.isConfirmed(digest))
-      .reduce((most, one) => Math.max(most, common(one)), 0);
+      .reduce((most, artifact) => Math.max(most, common(artifact)), 0);
     return [...records.list("artifact")]
-      .filter((one) => one.status === "READY" && !held.has(one.digest) && common(one) > intactParts)
-      .filter((one) => isConverted(one) || isHeldElsewhere(one))
+      .filter(
+        (artifact) =>
+          artifact.status === "READY" &&
+          !held.has(artifact.digest) &&
+          common(artifact) > intactParts,
+      )
+      .filter((artifact) => isConverted(artifact) || isHeldElsewhere(artifact))
       .sort((a, b) => common(b) - common(a) || a.data_bytes - b.data_bytes)
       .slice(0, MAX_RELATIVES);
   }

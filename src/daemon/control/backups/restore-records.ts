@@ -108,7 +108,7 @@ export async function restoreRecords(
     deps,
     "template",
     whole,
-    ifMissing((one) => restoredTemplate(withUse(one), nodes)),
+    ifMissing((template) => restoredTemplate(withUse(template), nodes)),
   );
   const tags = await writeAll(deps, "tag", [...saved.tag], restoredTag);
   const ids = new Set(whole.map(([id]) => id));

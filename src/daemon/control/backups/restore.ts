@@ -77,7 +77,9 @@ async function installFiles(
 ): Promise<void> {
   const { records, artifacts, bucket, clock } = deps;
   const nodes = deps.nodes.all();
-  const manifests = new Map(backup.manifests.map((one) => [one.template.template_id, one]));
+  const manifests = new Map(
+    backup.manifests.map((manifest) => [manifest.template.template_id, manifest]),
+  );
   const { origins } = backup;
   // A snapshot needs its root filesystem on this very node.
   const needsImage = ({ kind, artifact_id = "" }: TemplateRecord) =>

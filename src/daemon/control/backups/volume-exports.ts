@@ -143,7 +143,7 @@ export async function exportVolume(
       layers.push({ digest, size_bytes: manifest.sizeBytes, stored_bytes: storedBytes(manifest) });
     }
     const images = chains.map((chain) =>
-      chain.map(({ digest }) => layers.findIndex((one) => one.digest === digest)),
+      chain.map(({ digest }) => layers.findIndex((layer) => layer.digest === digest)),
     );
     return {
       manifest: { node_id: deps.nodeId, volume, layers, images },

@@ -81,7 +81,7 @@ export function captureRecords(catalog: Pick<Catalog, "list">): CapturedRecords 
   const records = Object.fromEntries(
     RECORD_KINDS.map((kind) => [kind, new Map()]),
   ) as CapturedRecords;
-  for (const kind of RECORD_KINDS.filter((one) => one === "cluster" || isBackupKind(one))) {
+  for (const kind of RECORD_KINDS.filter((kind) => kind === "cluster" || isBackupKind(kind))) {
     const byId: Map<string, unknown> = records[kind];
     for (const { id, value } of catalog.list(kind, { owner: CLUSTER })) byId.set(id, value);
   }

@@ -82,7 +82,7 @@ export class BucketFiles implements BucketChunks {
     await bucket.connect();
     const name = this.indexName(digest);
     const found = await bucket.list(name);
-    for (const one of [name, name + DAMAGED]) this.listing.note(one, found.includes(one));
+    for (const key of [name, name + DAMAGED]) this.listing.note(key, found.includes(key));
     return this.isIntact(digest);
   }
 

@@ -126,13 +126,15 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
     const { entries, files, records, ownFolder } = this.#deps;
     if (folder === (await ownFolder())) return [];
     const found = await entries.readAll(
-      entries.listing.all().filter((one) => folderOf(one) === folder),
+      entries.listing.all().filter((key) => folderOf(key) === folder),
     );
     const checkpoints = found.filter(({ kind }) => kind === this.kind);
     const warnings: string[] = [];
     let count = 0;
     for (const [record_id, versions] of groupBy(checkpoints, ({ subject }) => subject)) {
-      const intact = versions.filter(({ digests }) => digests.every((one) => files.isIntact(one)));
+      const intact = versions.filter(({ digests }) =>
+        digests.every((digest) => files.isIntact(digest)),
+      );
       const saved = findNewest(intact)?.saved;
       const info = saved?.subject.sandbox?.info;
       if (saved === undefined) warnings.push(`the checkpoint of ${record_id} is damaged`);

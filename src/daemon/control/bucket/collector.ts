@@ -101,7 +101,9 @@ export class Collector {
 
   async #collectEntries(folder: string, times: UnusedTimes): Promise<number> {
     const { bucket, entries, findUnused } = this.#deps;
-    const abandoned = (await bucket.list(UPLOADS)).filter((one) => times.isDue(one, ABANDONED_MS));
+    const abandoned = (await bucket.list(UPLOADS)).filter((upload) =>
+      times.isDue(upload, ABANDONED_MS),
+    );
     await forAll(abandoned, (name) => bucket.remove(name));
     await entries.listing.refresh();
     const names = entries.listing.all().filter((name) => folderOf(name) === folder);
@@ -127,7 +129,8 @@ export class Collector {
     const { bucket, entries, files } = this.#deps;
     const used = await this.#listAnnounced();
     const all = await entries.readAll(await bucket.list(ENTRIES));
-    for (const digest of all.flatMap((one) => one.digests)) used.add(files.indexName(digest));
+    for (const digest of all.flatMap((bucketEntry) => bucketEntry.digests))
+      used.add(files.indexName(digest));
     return used;
   }
 
@@ -216,10 +219,10 @@ export class Collector {
   ): Promise<void> {
     const { bucket, files } = this.#deps;
     for (const { name, objects } of known) {
-      const unlisted = objects.filter((one) => !listed.has(one));
+      const unlisted = objects.filter((key) => !listed.has(key));
       if (files.listing.has(name + DAMAGED)) continue;
       // The pack may be newer than the listing.
-      const isLacking = (await forAll(unlisted, (one) => bucket.exists(one))).includes(false);
+      const isLacking = (await forAll(unlisted, (key) => bucket.exists(key))).includes(false);
       const isDamaged = isLacking || objects.length === 0;
       if (isDamaged && (await bucket.exists(name))) await files.markDamaged(name);
     }

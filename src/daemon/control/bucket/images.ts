@@ -93,7 +93,7 @@ export class BucketImages implements ItemSource {
           digest,
           similar: [
             ...new Set([this.#findRelated(artifacts), this.#findSimilar(artifacts)]),
-          ].flatMap((one) => one ?? []),
+          ].flatMap((digest) => digest ?? []),
           manifest: () => store.manifest(digest),
           read: async (indexes: readonly number[]) =>
             Buffer.concat(await store.readChunks(digest, indexes)),

@@ -50,7 +50,9 @@ export class LostSnapshots {
   async pass(): Promise<void> {
     const { records, nodes, clock, repairAfterMs, log } = this.#deps;
     const now = clock.monotonic();
-    const lost = [...records.list("template")].filter((one) => isSettled(one) && this.#isLost(one));
+    const lost = [...records.list("template")].filter(
+      (template) => isSettled(template) && this.#isLost(template),
+    );
     this.#since = new Map(lost.map(({ template_id: id }) => [id, this.#since.get(id) ?? now]));
     for (const snapshot of lost) {
       const { template_id: id, desired_nodes } = snapshot;

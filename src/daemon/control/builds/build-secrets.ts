@@ -76,7 +76,9 @@ export class BuildSecrets {
     const variables = secrets.map(toSecretVariable);
     const own = {
       ...this.#earlier,
-      secrets: this.#earlier.secrets.filter((one) => variables.includes(toSecretVariable(one))),
+      secrets: this.#earlier.secrets.filter((secret) =>
+        variables.includes(toSecretVariable(secret)),
+      ),
     };
     const apply = async (stored: StoredEgress | undefined) => {
       this.#current = stored;

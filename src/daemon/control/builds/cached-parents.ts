@@ -32,7 +32,9 @@ function listUnneeded({ cache, store, cleanup }: CachedParentDeps): Parent[] {
   const findUse = cleanup.recordedUses();
   return digests
     .map((digest) => ({ digest, artifacts: byDigest.get(digest) ?? [] }))
-    .filter(({ artifacts }) => artifacts.every((one) => findUse(one.artifact_id) === undefined));
+    .filter(({ artifacts }) =>
+      artifacts.every((artifact) => findUse(artifact.artifact_id) === undefined),
+    );
 }
 
 const measure = (parents: readonly Parent[]): number =>

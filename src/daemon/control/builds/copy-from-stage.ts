@@ -92,10 +92,10 @@ async function groupPaths(
   const all = new Set(selections.map(({ from }) => from));
   const isCovered = (path: string): boolean =>
     path !== "" && (all.has(parentPath(path)) || isCovered(parentPath(path)));
-  const paths = all.has("") ? await tree.names("") : [...all].filter((one) => !isCovered(one));
+  const paths = all.has("") ? await tree.names("") : [...all].filter((path) => !isCovered(path));
   const groups: string[][] = [];
   let bytes = MAX_PATHS_BYTES;
-  for (const path of paths.map(toGuestPath).filter((one) => one !== STAGING_DIR)) {
+  for (const path of paths.map(toGuestPath).filter((path) => path !== STAGING_DIR)) {
     const size = Buffer.byteLength(path) + 1;
     bytes += size;
     if (bytes > MAX_PATHS_BYTES) {
@@ -154,7 +154,10 @@ function planTarget(
   const isCopied = (name: string) => namesMount || !isMounted(cleanName(name) ?? "");
   return {
     plan: { folder, targets: (name: string) => (isCopied(name) ? targets(name) : []) },
-    folders: folders.map((one) => ({ ...one, name: joinPath(target.to.slice(1), one.name) })),
+    folders: folders.map((folder) => ({
+      ...folder,
+      name: joinPath(target.to.slice(1), folder.name),
+    })),
   };
 }
 

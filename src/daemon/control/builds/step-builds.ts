@@ -323,8 +323,8 @@ class StepBuild {
     if (id === undefined) return this.#fromImage(image ?? SCRATCH);
     const named = records.get("template", id);
     if (named === undefined) throw new AppError("template_not_found", `template ${id} is gone`);
-    const template = requireVariant(named, getArchitecture(this.#guest), (one) =>
-      records.get("template", one),
+    const template = requireVariant(named, getArchitecture(this.#guest), (image) =>
+      records.get("template", image),
     );
     const artifact = records.get("artifact", template.artifact_id ?? "");
     if (artifact?.status !== "READY") {
@@ -363,7 +363,7 @@ class StepBuild {
 
   async #deliver(
     artifact: ArtifactRecord,
-    fetch: Fetch = (one, signal) => this.#deps.swarm.fetch(one, { signal }),
+    fetch: Fetch = (artifact, signal) => this.#deps.swarm.fetch(artifact, { signal }),
   ): Promise<StoredArtifact> {
     const { store, records } = this.#deps;
     const { signal, enter } = this.#hooks;

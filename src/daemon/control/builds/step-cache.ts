@@ -152,20 +152,24 @@ export class StepCache {
     await this.load();
     for (const key of keys.toReversed()) {
       const known = [...this.#results.values()]
-        .filter((one) => hasKey(one, key))
+        .filter((stepResult) => hasKey(stepResult, key))
         .sort((a, b) => b.used_ms - a.used_ms);
-      for (const one of known) {
-        if (!this.#results.has(one.id)) continue;
-        const used = { ...one, used_ms: this.#deps.clock.now() };
-        const lack = await this.#pinning(one, async () => {
-          const found = await this.#deps.driver.verifySnapshot(one.snapshot);
-          if (found === undefined) await this.#update(one, () => ({ used_ms: used.used_ms }));
+      for (const stepResult of known) {
+        if (!this.#results.has(stepResult.id)) continue;
+        const used = { ...stepResult, used_ms: this.#deps.clock.now() };
+        const lack = await this.#pinning(stepResult, async () => {
+          const found = await this.#deps.driver.verifySnapshot(stepResult.snapshot);
+          if (found === undefined)
+            await this.#update(stepResult, () => ({ used_ms: used.used_ms }));
           return found;
         });
         if (lack === undefined) return used;
-        this.#deps.log.info("the result of a build step cannot be used", { id: one.id, lack });
-        this.release(one);
-        await this.#remove(one);
+        this.#deps.log.info("the result of a build step cannot be used", {
+          id: stepResult.id,
+          lack,
+        });
+        this.release(stepResult);
+        await this.#remove(stepResult);
       }
     }
     return undefined;
@@ -240,10 +244,10 @@ export class StepCache {
   async forget(key: string): Promise<void> {
     await this.load();
     const isValid = (path: readonly string[]) => !path.includes(key);
-    for (const one of [...this.#results.values()]) {
-      if (!isValid(one.path)) await this.#remove(one);
-      else if (one.aliases?.every(isValid) === false)
-        await this.#update(one, ({ aliases }) => ({ aliases: aliases?.filter(isValid) }));
+    for (const stepResult of [...this.#results.values()]) {
+      if (!isValid(stepResult.path)) await this.#remove(stepResult);
+      else if (stepResult.aliases?.every(isValid) === false)
+        await this.#update(stepResult, ({ aliases }) => ({ aliases: aliases?.filter(isValid) }));
     }
   }
 
@@ -255,8 +259,8 @@ export class StepCache {
 
   /** Forgets the results on that root filesystem. */
   async removeParent(digest: string): Promise<void> {
-    for (const one of [...this.#results.values()]) {
-      if (one.parent === digest) await this.#remove(one);
+    for (const stepResult of [...this.#results.values()]) {
+      if (stepResult.parent === digest) await this.#remove(stepResult);
     }
   }
 
@@ -271,28 +275,43 @@ export class StepCache {
    * @param only the project whose results may be removed, or a test for these results
    * @returns the bytes
    */
-  async reclaim(bytes: number, only?: string | ((one: StepResult) => boolean)): Promise<number> {
+  async reclaim(
+    bytes: number,
+    only?: string | ((stepResult: StepResult) => boolean),
+  ): Promise<number> {
     let freed = 0;
     const oldest = [...this.#results.values()]
-      .filter((one) => (typeof only === "string" ? one.project === only : (only?.(one) ?? true)))
+      .filter((stepResult) =>
+        typeof only === "string" ? stepResult.project === only : (only?.(stepResult) ?? true),
+      )
       .sort((a, b) => a.used_ms - b.used_ms);
     /** Results of boots that are old enough to go as soon as their steps have gone. */
     const waiting: StepResult[] = [];
     for (const next of oldest) {
       const isBoot = next.path.length === 1;
       if (isBoot) waiting.push(next);
-      for (const one of isBoot ? [next] : [next, ...waiting.filter((boot) => isOn(next, boot))]) {
+      for (const stepResult of isBoot
+        ? [next]
+        : [next, ...waiting.filter((boot) => isOn(next, boot))]) {
         if (freed >= bytes) return freed;
-        if (this.#pins.has(one.id) || !this.#results.has(one.id) || this.#hasSteps(one)) continue;
-        await this.#remove(one);
-        freed += one.snapshot.bytes;
+        if (
+          this.#pins.has(stepResult.id) ||
+          !this.#results.has(stepResult.id) ||
+          this.#hasSteps(stepResult)
+        )
+          continue;
+        await this.#remove(stepResult);
+        freed += stepResult.snapshot.bytes;
       }
     }
     return freed;
   }
 
   #hasSteps(boot: StepResult): boolean {
-    return boot.path.length === 1 && [...this.#results.values()].some((one) => isOn(one, boot));
+    return (
+      boot.path.length === 1 &&
+      [...this.#results.values()].some((stepResult) => isOn(stepResult, boot))
+    );
   }
 
   /** Changes the present record, which other builds may have changed or removed meanwhile. */
@@ -314,10 +333,10 @@ export class StepCache {
     return result;
   }
 
-  async #remove(one: StepResult): Promise<void> {
-    this.#results.delete(one.id);
-    if (this.#pins.has(one.id)) return void this.#leaving.set(one.id, one);
-    await this.#deps.driver.removeSnapshot(one.snapshot);
+  async #remove(stepResult: StepResult): Promise<void> {
+    this.#results.delete(stepResult.id);
+    if (this.#pins.has(stepResult.id)) return void this.#leaving.set(stepResult.id, stepResult);
+    await this.#deps.driver.removeSnapshot(stepResult.snapshot);
   }
 }
 

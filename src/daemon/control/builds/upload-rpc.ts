@@ -103,7 +103,8 @@ export function createClusterUploads(deps: ClusterUploadDeps): ClusterUploads {
     async list(project) {
       const { results, unanswered } = await askAll(listOn);
       const copies = new Map<string, Found[]>();
-      for (const one of results.flat()) copies.set(one.id, [...(copies.get(one.id) ?? []), one]);
+      for (const upload of results.flat())
+        copies.set(upload.id, [...(copies.get(upload.id) ?? []), upload]);
       const users = findUsers();
       const items = [...copies]
         .map(([id, found]) => describeUpload(id, found, users.get(id) ?? []))
@@ -129,8 +130,8 @@ export function createClusterUploads(deps: ClusterUploadDeps): ClusterUploads {
 }
 
 function describeUpload(id: string, copies: readonly Found[], used_by: string[]): UploadInfo {
-  const origin = copies.find((one) => one.origin !== undefined)?.origin;
-  const usedMs = Math.max(...copies.map((one) => one.usedMs));
+  const origin = copies.find((copy) => copy.origin !== undefined)?.origin;
+  const usedMs = Math.max(...copies.map((copy) => copy.usedMs));
   return {
     sha256: origin?.name ?? id,
     ...projectField(origin ?? {}),

@@ -51,10 +51,10 @@ async function readPiece(body: Body): Promise<Uint8Array> {
 export function createServedExports({ clock, random }: NodeDeps<"clock" | "random">) {
   const served = new Map<string, Served>();
   const drop = async (exportId: string): Promise<void> => {
-    const one = served.get(exportId);
+    const opened = served.get(exportId);
     served.delete(exportId);
-    one?.idle.cancel();
-    await one?.body.return?.();
+    opened?.idle.cancel();
+    await opened?.body.return?.();
   };
   const giveUpLater = (exportId: string) =>
     clock.after(IDLE_MS, () => void drop(exportId).catch(() => undefined));
@@ -64,7 +64,7 @@ export function createServedExports({ clock, random }: NodeDeps<"clock" | "rando
     project: string | undefined,
     open: () => Promise<Source & { readonly manifest: Manifest }>,
   ) {
-    const own = [...served.values()].filter((one) => one.project === project).length;
+    const own = [...served.values()].filter((served) => served.project === project).length;
     if (!hasShareLeft(MAX_OPEN, own, served.size)) {
       throw new AppError("too_many_requests", "too many bundles are being sent to other nodes");
     }
@@ -80,15 +80,15 @@ export function createServedExports({ clock, random }: NodeDeps<"clock" | "rando
     peer: string,
     read: (source: Source) => Promise<Uint8Array>,
   ) {
-    const one = served.get(export_id);
-    if (one?.peer !== peer) {
+    const opened = served.get(export_id);
+    if (opened?.peer !== peer) {
       throw new AppError("artifact_source_missing", "this export has ended");
     }
-    one.idle.cancel();
+    opened.idle.cancel();
     try {
-      const piece = await read(one);
+      const piece = await read(opened);
       if (piece.length === 0) await drop(export_id);
-      else one.idle = giveUpLater(export_id);
+      else opened.idle = giveUpLater(export_id);
       return piece;
     } catch (error) {
       await drop(export_id);

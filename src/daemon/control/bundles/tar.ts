@@ -40,7 +40,7 @@ export function readTarHeader<N extends string>(
   const digits = block.toString("latin1", 124, 135);
   if (!/^[0-7]{11}$/.test(digits)) return undefined;
   const sizeBytes = Number.parseInt(digits, 8);
-  const name = names.find((one) => tarHeader(one, sizeBytes).equals(block));
+  const name = names.find((name) => tarHeader(name, sizeBytes).equals(block));
   return name === undefined ? undefined : { name, sizeBytes };
 }
 

@@ -163,7 +163,7 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     const recorded = new Set(listRecorded());
     const isDue = (digest: string): boolean =>
       clock.monotonic() - (this.#prepared.get(digest)?.usedAt ?? Infinity) >= DELETED_MS;
-    const deleted = [...this.#prepared.keys()].filter((one) => !recorded.has(one) && isDue(one));
+    const deleted = [...this.#prepared.keys()].filter((key) => !recorded.has(key) && isDue(key));
     if (deleted.length > 0) await pins.refresh();
     for (const digest of deleted) if (isDue(digest)) await this.#removeUnlessNeeded(digest);
     const known = new Set([...this.#prepared.keys(), ...listRecorded()]);
@@ -301,7 +301,9 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     try {
       for (const some of slices(all, STEP_CHUNKS)) {
         if (!this.isPrepared(digest)) return;
-        const got = await this.#step(digest, signal, (one) => this.#fetch(one, some, "background"));
+        const got = await this.#step(digest, signal, (image) =>
+          this.#fetch(image, some, "background"),
+        );
         reservation.wrote(got * CHUNK_SIZE_BYTES);
         chunks += got;
       }
@@ -361,7 +363,8 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
         path: manifestPath(this.dir, digest),
       });
     }
-    const artifact = wanted ?? [...records.list("artifact")].find((one) => one.digest === digest);
+    const artifact =
+      wanted ?? [...records.list("artifact")].find((artifact) => artifact.digest === digest);
     if (artifact === undefined) {
       throw new AppError("artifact_not_found", `no artifact has the digest ${digest}`);
     }

@@ -63,7 +63,8 @@ export function startImageForms(deps: ImageFormDeps): WorkQueue {
       for (const digest of finished) if (!digests.has(digest)) finished.delete(digest);
       busy = undefined;
       wanted.clear();
-      for (const one of held) if (packed.isEnabled && deps.isWanted(one)) wanted.add(one.digest);
+      for (const artifact of held)
+        if (packed.isEnabled && deps.isWanted(artifact)) wanted.add(artifact.digest);
       return packed.isEnabled ? new Set([...wanted, ...packedAt.keys()]) : digests;
     },
     isDue: (digest) => findChange(digest) !== undefined,

@@ -201,7 +201,7 @@ export function createClusterService(
     const { available } = deps.view().quorum;
     const asked = cluster.members
       .others()
-      .filter((one) => !available || cluster.liveness.isUp(one));
+      .filter((other) => !available || cluster.liveness.isUp(other));
     const checks = asked.map(async (other) => {
       const peer = cluster.members.findPeer(other);
       if (peer === undefined) return false;

@@ -42,7 +42,7 @@ interface Builds {
 export function createHoldings({ volumes }: DiskUseDeps, { sandboxes }: Guests, builds: Builds) {
   const { stepCache, uploads, buildDisks } = builds;
   const listOthers = (): OwnedHolding[] => [
-    ...volumes.list().map((one) => ({ ...volumeHolding(one), project: one.project })),
+    ...volumes.list().map((volume) => ({ ...volumeHolding(volume), project: volume.project })),
     ...(uploads?.listOwn() ?? []).flatMap(({ id, bytes, origin }) =>
       origin ? { ...uploadHolding(id, countUploadBytes(bytes)), project: origin.project } : [],
     ),
@@ -60,7 +60,7 @@ export function createHoldings({ volumes }: DiskUseDeps, { sandboxes }: Guests, 
     list: (): OwnedHolding[] => [...sandboxes.holdings(), ...listOthers()],
     sum: (project: string, claimedKeys: ReadonlySet<string>): Holding[] => [
       ...sandboxes.sumHoldings(project, claimedKeys),
-      ...listOthers().filter((one) => one.project === project),
+      ...listOthers().filter((other) => other.project === project),
     ],
     measure: (project?: string) =>
       Promise.all([sandboxes.measureDisks(project), buildDisks?.measure()]),

@@ -77,7 +77,7 @@ function findPendingChange(cluster: ReadinessDeps["cluster"], config: ClusterCon
   const { nodes } = config.voters;
   const candidates = cluster
     .listVoterCandidates(config)
-    .map((one) => ({ ...one, isLost: !liveness.isUp(one.nodeId) }));
+    .map((candidate) => ({ ...candidate, isLost: !liveness.isUp(candidate.nodeId) }));
   // Only a node that is not drained changes the voters.
   if (!candidates.some(({ isUp, isDrained }) => isUp && !isDrained)) return undefined;
   // Voters change one at a time, so this node's turn may come after another node's.

@@ -45,7 +45,9 @@ export function createReturnedObjects(deps: ReturnedObjectDeps): WorkQueue {
     const isUndone = ({ node_id, at, cause }: LossReport) =>
       cause === "absent" &&
       node_id === members.self &&
-      !Object.values(config.removed).some((one) => one.node_id === node_id && one.at === at);
+      !Object.values(config.removed).some(
+        (removal) => removal.node_id === node_id && removal.at === at,
+      );
     const losses = config.losses.flatMap((report) =>
       isUndone(report) ? [] : (withoutReturned(report, (item) => isHere(item, report)) ?? []),
     );

@@ -200,7 +200,7 @@ export class DiskGuard {
     // A suspended guest takes no more space, and a stop would lose what it has not written yet.
     if (followed === undefined || followed.flush !== undefined || followed.guest.isSuspended)
       return;
-    const freeBytes = Math.min(...this.#last.fileSystems.map((one) => one.freeBytes));
+    const freeBytes = Math.min(...this.#last.fileSystems.map((system) => system.freeBytes));
     const leftBytes = Math.min(FLUSH_ALLOWANCE.maxBytes, freeBytes * FLUSH_ALLOWANCE.share);
     const abort = new AbortController();
     followed.flush = { abort, leftBytes };

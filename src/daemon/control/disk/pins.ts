@@ -96,7 +96,7 @@ export function createPins({ catalog, dataDir, preexisting }: PinDeps): Pins {
     if (user !== undefined) return `${user} uses it`;
     const unclear = silent.find((folder) => !isDescribed(folder));
     if (unclear !== undefined) return `${unclear} may use it: its record cannot be read`;
-    const row = catalog.quarantinedRows().find((one) => mayMean(one, digest, ids));
+    const row = catalog.quarantinedRows().find((row) => mayMean(row, digest, ids));
     if (row !== undefined)
       return `the record ${row.kind}/${row.id}, which cannot be read, may refer to it`;
     const isPreexisting = preexisting.has(`artifacts/sha256/${digest.slice("sha256:".length)}`);
@@ -166,7 +166,7 @@ export function createPins({ catalog, dataDir, preexisting }: PinDeps): Pins {
       const row = catalog
         .quarantinedRows()
         .find(
-          (one) => one.id === id || one.id.startsWith(`${id}@`) || one.text.includes(`/${name}"`),
+          (row) => row.id === id || row.id.startsWith(`${id}@`) || row.text.includes(`/${name}"`),
         );
       if (row !== undefined) return `the record ${row.kind}/${row.id} cannot be read`;
       if (folder !== "sandboxes" && isSnapshotFolder(name) && !isDeleted(catalog, id)) {

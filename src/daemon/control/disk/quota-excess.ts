@@ -106,7 +106,7 @@ export class QuotaExcess {
 
   async #ask(project: string, use: ProjectUse, guests: readonly WritingGuest[]): Promise<void> {
     // Every node boots a template, so a boot counts only on its own node.
-    const bootBytes = guests.reduce((sum, one) => sum + (one.isBoot ? one.diskBytes : 0), 0);
+    const bootBytes = guests.reduce((sum, guest) => sum + (guest.isBoot ? guest.diskBytes : 0), 0);
     const usedBytes = (await this.#deps.quotas.measureDisk(project)) + bootBytes;
     if (this.#projects.get(project) !== use) return;
     use.freeBytes = use.limitBytes - usedBytes;

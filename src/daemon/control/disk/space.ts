@@ -36,7 +36,7 @@ const ESSENTIAL_WRITES = ["start", "save", "merge"] as const;
 export type BigWrite =
   "build" | "fetch" | "snapshot" | "import" | "upload" | (typeof ESSENTIAL_WRITES)[number];
 
-const isEssential = (what?: BigWrite): boolean => ESSENTIAL_WRITES.some((one) => one === what);
+const isEssential = (what?: BigWrite): boolean => ESSENTIAL_WRITES.some((write) => write === what);
 
 /** Ends the message of a refusal, because the error of a job has no hint. */
 export const SPACE_REMEDY =
@@ -214,7 +214,7 @@ export function createSpace({ nodeId, meter, log, clock, onRefused }: SpaceDeps)
       const isRefusing = isAboveThreshold(storage);
       const availableBytes = isRefusing ? 0 : available(storage);
       // Not every neighbour reports its writes, and what it has written may be evicted after it.
-      let freed = [...held].reduce((sum, one) => sum + one.bytes, 0);
+      let freed = [...held].reduce((sum, reservation) => sum + reservation.bytes, 0);
       for (const [, expected] of subscribers) freed += (await expected?.()) ?? 0;
       const { total_bytes: total, free_bytes } = storage;
       const free = Math.min(total, free_bytes + freed);
@@ -246,11 +246,11 @@ export function createSpace({ nodeId, meter, log, clock, onRefused }: SpaceDeps)
           meta: { ...error.meta, needed: bytes, available: free },
         });
       }
-      const one = { bytes, left: bytes };
-      held.add(one);
+      const reservation = { bytes, left: bytes };
+      held.add(reservation);
       return {
-        wrote: (written) => (one.left = Math.max(0, one.left - written)),
-        release: () => held.delete(one),
+        wrote: (written) => (reservation.left = Math.max(0, reservation.left - written)),
+        release: () => held.delete(reservation),
       };
     },
   };

@@ -100,7 +100,7 @@ export function createRemoval(
       if (dropped !== undefined) return { orphans: [dropped] };
       return { orphans: isPreexisting ? [released(nodeId, name)] : [] };
     }
-    const row = catalog.quarantinedRows().find((one) => one.kind === kind && one.id === id);
+    const row = catalog.quarantinedRows().find((row) => row.kind === kind && row.id === id);
     if (row === undefined || !(await catalog.dropQuarantined(kind, id))) return { orphans: [] };
     const at = row.since;
     const gone = { folder: `catalog/${kind}`, name: id, bytes: row.text.length, removed: true };

@@ -59,9 +59,9 @@ export function createStorageView(deps: {
   const queryOnce = (nodeId: string, last: NodeStorage): Promise<string | undefined> => {
     const running = inFlight.get(nodeId);
     if (running !== undefined) return running;
-    const one = query(nodeId, last).finally(() => inFlight.delete(nodeId));
-    inFlight.set(nodeId, one);
-    return one;
+    const reading = query(nodeId, last).finally(() => inFlight.delete(nodeId));
+    inFlight.set(nodeId, reading);
+    return reading;
   };
 
   return {

@@ -118,7 +118,7 @@ export class Claims {
       node_id === self && from < self && this.#own.get(key)?.isDecided === false;
     const claimants = keys
       .flatMap(this.list)
-      .filter((one) => one.node_id !== from && !givesWay(one));
+      .filter((claimant) => claimant.node_id !== from && !givesWay(claimant));
     if (claimants.some(({ node_id }) => node_id === self)) return claimants;
     for (const key of keys) {
       const claim = this.#own.get(key);
@@ -132,8 +132,8 @@ export class Claims {
   list = (key: string): Claimant[] => {
     const { members, clock } = this.#deps;
     const isClaimed = this.#own.has(key);
-    const claimants = (this.#objects?.find(key) ?? []).map((one) =>
-      isClaimed && one.node_id === members.self ? { ...one, is_pending: true } : one,
+    const claimants = (this.#objects?.find(key) ?? []).map((claimant) =>
+      isClaimed && claimant.node_id === members.self ? { ...claimant, is_pending: true } : claimant,
     );
     if (isClaimed) claimants.push(toPending(key, members.self));
     for (const [nodeId, atMs] of this.#granted.get(key) ?? []) {
@@ -161,8 +161,8 @@ export class Claims {
   ): Promise<T> {
     const { members, nodes } = this.#deps;
     const { self } = members;
-    const isDoubtful = (one: Claimant): boolean =>
-      mayMissDeletion && isSettled(one) && nodes.get(one.node_id)?.healthy === true;
+    const isDoubtful = (claimant: Claimant): boolean =>
+      mayMissDeletion && isSettled(claimant) && nodes.get(claimant.node_id)?.healthy === true;
     const here = keys.flatMap(this.list).filter(({ node_id }) => node_id === self);
     this.#assertFree({ here });
     const claim: OwnClaim = { isDecided: false };
@@ -173,12 +173,12 @@ export class Claims {
       const up = claim.lostTo === undefined ? confirmed : [...confirmed, claim.lostTo];
       const known = [...reported, ...keys.flatMap(this.list), ...unresolved.values()];
       const unconfirmed = known.filter(({ node_id }) => silent.has(node_id));
-      const down = unconfirmed.map((one) =>
-        isDoubtful(one) ? toPending(one.key, one.node_id) : one,
+      const down = unconfirmed.map((claimant) =>
+        isDoubtful(claimant) ? toPending(claimant.key, claimant.node_id) : claimant,
       );
       unresolved.clear();
-      for (const one of [...up, ...unconfirmed.filter((other) => !isDoubtful(other))])
-        unresolved.set(one.node_id, one);
+      for (const claimant of [...up, ...unconfirmed.filter((other) => !isDoubtful(other))])
+        unresolved.set(claimant.node_id, claimant);
       this.#assertFree({ up, down });
       claim.isDecided = true;
       const result = await work();
@@ -212,8 +212,8 @@ export class Claims {
     const silent = new Set<string>();
     const requests = this.#deps.members.others().map(async (nodeId) => {
       try {
-        for (const one of await send(nodeId))
-          (one.node_id === nodeId ? confirmed : reported).push(one);
+        for (const claimant of await send(nodeId))
+          (claimant.node_id === nodeId ? confirmed : reported).push(claimant);
       } catch {
         silent.add(nodeId);
       }

@@ -18,7 +18,9 @@ class ItemsByName<T> {
   get = (key: string): readonly T[] => this.#items.get(key) ?? [];
 
   change(key: string, item: T, isAdded: boolean): void {
-    const items = isAdded ? [...this.get(key), item] : this.get(key).filter((one) => one !== item);
+    const items = isAdded
+      ? [...this.get(key), item]
+      : this.get(key).filter((other) => other !== item);
     if (items.length === 0) this.#items.delete(key);
     else this.#items.set(key, items);
   }

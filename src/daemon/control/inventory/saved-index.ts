@@ -86,9 +86,13 @@ export class SavedIndex {
   ): (T & { is_copied?: true })[] {
     const copied = new Set<string>();
     for (const [id, { node_id, saved }] of this.list()) {
-      if (node_id !== nodeId || !saved.is_current || saved.holders.every((one) => one === nodeId))
+      if (
+        node_id !== nodeId ||
+        !saved.is_current ||
+        saved.holders.every((holder) => holder === nodeId)
+      )
         continue;
-      for (const one of [id, ...saved.volumes]) copied.add(one);
+      for (const key of [id, ...saved.volumes]) copied.add(key);
     }
     const isCopied = (item: T) =>
       copied.has(isSandboxSummary(item) ? itemRecordId(item) : volumeKey(item));
@@ -103,7 +107,7 @@ export class SavedIndex {
 
   #set(id: string, record: OwnerRecord | undefined): void {
     for (const key of toKeys(this.get(id))) {
-      const others = (this.#byKey.get(key) ?? []).filter((one) => one !== id);
+      const others = (this.#byKey.get(key) ?? []).filter((other) => other !== id);
       if (others.length === 0) this.#byKey.delete(key);
       else this.#byKey.set(key, others);
     }

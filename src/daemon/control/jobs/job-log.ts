@@ -249,17 +249,17 @@ export async function readClusterLog(
     }),
   );
   const items = responses
-    .flatMap((one) => (one.status === "fulfilled" ? one.value : []))
+    .flatMap((response) => (response.status === "fulfilled" ? response.value : []))
     .sort((a, b) => a.line.sequence - b.line.sequence)
     .slice(0, limit);
   for (const { nodeId, line } of items) readTo.set(nodeId, line.sequence);
   return {
     items: items.map(({ line }) => line),
     read_to: readToText(readTo),
-    unanswered: responses.flatMap((one, at) =>
-      one.status === "fulfilled"
+    unanswered: responses.flatMap((response, at) =>
+      response.status === "fulfilled"
         ? []
-        : [{ node_id: nodeIds[at] ?? "", reason: errorText(one.reason) }],
+        : [{ node_id: nodeIds[at] ?? "", reason: errorText(response.reason) }],
     ),
   };
 }

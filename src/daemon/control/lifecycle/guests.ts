@@ -181,15 +181,15 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
       const { stdin = false, terminal } =
         sandboxes.running(sandboxes.resolveId(idOrName)).spec.main_command ?? {};
       const main = { stdin, terminal: terminal !== undefined };
-      return (await guest.processes()).map((one) => ({
-        pid: one.pid,
-        command: [...one.command],
-        ...(one === guest.mainProcess() && { main }),
+      return (await guest.processes()).map((guestProcess) => ({
+        pid: guestProcess.pid,
+        command: [...guestProcess.command],
+        ...(guestProcess === guest.mainProcess() && { main }),
       }));
     },
     async process(sandboxId, pid) {
       const all = await (await access(sandboxId)).processes();
-      const found = all.find((one) => one.pid === pid);
+      const found = all.find((guestProcess) => guestProcess.pid === pid);
       if (found !== undefined) return found;
       throw new AppError("not_found", `sandbox ${sandboxId} has no started process ${pid}`);
     },

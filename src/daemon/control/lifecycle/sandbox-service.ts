@@ -55,7 +55,9 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     // A project's callers also name an id with their project.
     const { project, name } = splitName(id);
     const found =
-      sandboxes.list([name]).find((one) => project === undefined || one.project === project) ??
+      sandboxes
+        .list([name])
+        .find((sandbox) => project === undefined || sandbox.project === project) ??
       sandboxes.find(id) ??
       (all ? sandboxes.findEnded(id) : undefined);
     if (found !== undefined) return found;

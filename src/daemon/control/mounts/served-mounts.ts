@@ -150,7 +150,7 @@ export class ServedMounts {
     await this.#lock.run(id, async () => {
       if (this.#relays.has(id)) return;
       const guest = await this.#deps.driver.guest(id);
-      for (const mount of listServedMounts(info).filter((one) => mayFill(info, one))) {
+      for (const mount of listServedMounts(info).filter((mount) => mayFill(info, mount))) {
         try {
           if (await findImageFolder(guest, mount.path))
             (await this.#open(info, mount, guest)).close();

@@ -48,7 +48,9 @@ const UNCHANGED = "its members are as before";
 
 const listMembers = (networks: readonly NetworkRecord[]): NetworkMember[] => [
   ...new Map(
-    networks.flatMap(({ members }) => members.map((one) => [one.sandbox_id, one] as const)),
+    networks.flatMap(({ members }) =>
+      members.map((member) => [member.sandbox_id, member] as const),
+    ),
   ).values(),
 ];
 
@@ -81,8 +83,8 @@ export class Environments {
   async change(kind: "pause" | "resume", environment: Environment, { actor }: CallContext) {
     const { name } = environment;
     await this.#run(kind, environment, async ({ found, begin }) => {
-      const changed = found.filter((one) =>
-        kind === "pause" ? isRunning(one) : one.status === "PAUSED",
+      const changed = found.filter((sandbox) =>
+        kind === "pause" ? isRunning(sandbox) : sandbox.status === "PAUSED",
       );
       const attempt = await begin({ actor, members: changed.map(toTarget) });
       if (attempt === undefined) return undefined;
@@ -120,7 +122,7 @@ export class Environments {
         const what = `network ${name} has no running member to copy: resume it first`;
         throw new AppError("wrong_status", what);
       }
-      const plan = { count, names: networks.map((one) => one.name), copies: [] };
+      const plan = { count, names: networks.map((network) => network.name), copies: [] };
       const attempt = await begin({ actor, members, fork: plan });
       if (attempt === undefined) return undefined;
       const { operation_id: operationId } = attempt.operation;
@@ -146,12 +148,12 @@ export class Environments {
   /** Deletes the members of one network, and then that network. */
   async delete(environment: Environment, { actor, caller }: CallContext): Promise<void> {
     await this.#run("delete", environment, async ({ networks, found, begin }) => {
-      for (const one of networks) assertNoForkLeft(listOperations(one), one.name);
+      for (const network of networks) assertNoForkLeft(listOperations(network), network.name);
       if (caller !== undefined) for (const info of found) assertMayWorkIn(caller, info);
       const located = new Map(found.map((info) => [info.sandbox_id, info.node_id]));
       // Also those that are gone, which the record may still have at the end.
-      const members = listMembers(networks).map((one) =>
-        toTarget({ ...one, node_id: located.get(one.sandbox_id) ?? one.node_id }),
+      const members = listMembers(networks).map((member) =>
+        toTarget({ ...member, node_id: located.get(member.sandbox_id) ?? member.node_id }),
       );
       const settled = await (await begin({ actor, members }))?.settle();
       if (settled === undefined) return undefined;
@@ -177,7 +179,7 @@ export class Environments {
     const { key, name } = environment;
     return this.operations.whenIdle(key, async () => {
       const networks = await environment.read();
-      const keeper = networks.find((one) => networkKey(one) === key);
+      const keeper = networks.find((network) => networkKey(network) === key);
       if (keeper === undefined) {
         const error = new AppError("network_conflict", "its connections have just changed");
         throw toError(kind, name, { error }, UNCHANGED);

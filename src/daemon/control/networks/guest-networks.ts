@@ -19,7 +19,7 @@ const listLinkNames = ({ links = [] }: NetworkMember, member: NetworkMember): st
   links
     .filter(({ name }) =>
       [member.sandbox_id, ...listServedNames(member)].some(
-        (one) => one.toLowerCase() === name.toLowerCase(),
+        (other) => other.toLowerCase() === name.toLowerCase(),
       ),
     )
     .map(({ alias }) => alias);
@@ -32,20 +32,24 @@ function listEntries(
   const domain = network.domain ?? network.name;
   const members = network.members.filter(isListed);
   return [
-    members.map((one) => ({ address: one.address, domain, names: listLinkNames(own, one) })),
-    members.map((one) => ({ address: one.address, domain, names: listServedNames(one) })),
+    members.map((member) => ({
+      address: member.address,
+      domain,
+      names: listLinkNames(own, member),
+    })),
+    members.map((member) => ({ address: member.address, domain, names: listServedNames(member) })),
   ].map((entries) => entries.filter(({ names }) => names.length > 0));
 }
 
 /** Resolvers differ in which of several lines they take, so a link's alias is on no other line. */
 function listHostLines({ network, member: own }: Membership): string[] {
   const aliases = new Set(own.links?.map(({ alias }) => alias.toLowerCase()));
-  return network.members.flatMap((one) => {
+  return network.members.flatMap((member) => {
     const names = [
-      ...listMemberNames(one).filter((name) => !aliases.has(name.toLowerCase())),
-      ...listLinkNames(own, one),
+      ...listMemberNames(member).filter((name) => !aliases.has(name.toLowerCase())),
+      ...listLinkNames(own, member),
     ];
-    return names.length === 0 ? [] : `${one.address}\t${names.join(" ")}`;
+    return names.length === 0 ? [] : `${member.address}\t${names.join(" ")}`;
   });
 }
 
@@ -67,7 +71,10 @@ export function toGuestNetworks(
   if (!memberships.some(({ member }) => usesNameServer(member))) return plain;
   const ranks = (["running", "unknown"] as const).flatMap((state) =>
     memberships.flatMap((own) =>
-      listEntries(own, (one) => (one === own.member ? "running" : readState(one)) === state),
+      listEntries(
+        own,
+        (member) => (member === own.member ? "running" : readState(member)) === state,
+      ),
     ),
   );
   const hosts = memberships.map(({ member }) => `${member.address}\t${ownNames.join(" ")}`);

@@ -146,7 +146,9 @@ export class MemberRequests {
       const absent = isDeletion ? this.#findAbsent(member) : undefined;
       if (absent !== undefined) return void found.push(toSandboxInfo(absent));
       const findIn = async (items: Promise<readonly SandboxInfo[]>) =>
-        (await items).find((one) => one.sandbox_id === sandbox_id && one.created_at === created_at);
+        (await items).find(
+          (sandbox) => sandbox.sandbox_id === sandbox_id && sandbox.created_at === created_at,
+        );
       const first = lists.get(member.node_id) ?? list(member.node_id);
       lists.set(member.node_id, first);
       let info = await findIn(first);

@@ -35,7 +35,9 @@ export class NetworkIndex {
     }
     return [
       ...new Set(
-        [before, network].flatMap((one) => one?.members.map(({ sandbox_id }) => sandbox_id) ?? []),
+        [before, network].flatMap(
+          (network) => network?.members.map(({ sandbox_id }) => sandbox_id) ?? [],
+        ),
       ),
     ];
   }

@@ -196,7 +196,8 @@ export class NetworkMembers {
    */
   announceStart = async (id: string): Promise<void> => {
     const { packets, nodeId, clock } = this.#deps;
-    const isRemoteClient = (one: NetworkMember) => usesNameServer(one) && one.node_id !== nodeId;
+    const isRemoteClient = (member: NetworkMember) =>
+      usesNameServer(member) && member.node_id !== nodeId;
     const steps = [
       ...packets.listNameClients(id).map((other) => packets.connect(other)),
       ...packets.index
@@ -226,8 +227,8 @@ export class NetworkMembers {
       assertMayUseNetwork(context, network);
       const memberships = packets.index.list(info);
       const others = memberships
-        .map((one) => one.network)
-        .filter((one) => one.name !== network.name);
+        .map((membership) => membership.network)
+        .filter((other) => other.name !== network.name);
       const clash = others.find(({ subnet }) => subnetsOverlap(subnet, network.subnet));
       if (clash !== undefined)
         throw new AppError(
@@ -237,7 +238,7 @@ export class NetworkMembers {
       // The guest gets its node's range at its next boot.
       const ofNode = this.#deps.nodes.get(info.node_id)?.versions_extra[SUBNET_VERSION];
       const taken = [info.guest_subnet, ofNode].find(
-        (one) => one !== undefined && subnetsOverlap(one, network.subnet),
+        (subnet) => subnet !== undefined && subnetsOverlap(subnet, network.subnet),
       );
       if (taken !== undefined)
         throw new AppError(
@@ -307,7 +308,7 @@ export class NetworkMembers {
             : !location.isEnded;
         if (isKept) continue;
       }
-      await this.#change(key, (one) => (isOf(member)(one) ? [] : one));
+      await this.#change(key, (other) => (isOf(member)(other) ? [] : other));
     }
   }
 
@@ -340,7 +341,10 @@ export class NetworkMembers {
       "network",
       key,
       (network) =>
-        network && { ...network, members: network.members.flatMap((one) => change(one, network)) },
+        network && {
+          ...network,
+          members: network.members.flatMap((member) => change(member, network)),
+        },
     );
   }
 }

@@ -39,7 +39,7 @@ export interface NetworkServiceDeps extends NodeDeps<"clock" | "random" | "recor
 }
 
 const listOwn = ({ records }: NetworkServiceDeps, project: string | undefined) =>
-  [...records.list("network")].filter((one) => one.project === project);
+  [...records.list("network")].filter((network) => network.project === project);
 
 /** A node without a quorum uses its own catalog. @throws AppError network_not_found */
 export async function readNetwork(
@@ -122,7 +122,7 @@ async function fork(deps: NetworkServiceDeps, key: string, count: number, contex
   const made = await deps.environments.fork({ ...environment, read }, count, context, (network) =>
     add(deps, network),
   );
-  await Promise.all(made.map((one) => deps.networkMembers.announce(one)));
+  await Promise.all(made.map((network) => deps.networkMembers.announce(network)));
   return made;
 }
 

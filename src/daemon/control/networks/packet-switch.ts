@@ -109,7 +109,9 @@ export class PacketSwitch {
       forwarder?.setRoutes(before.network_id, new Map());
     if (network !== undefined && network !== before) {
       const others = network.members.filter(({ node_id }) => node_id !== nodeId);
-      const routes = others.map((one) => [toAddressNumber(one.address), one.node_id] as const);
+      const routes = others.map(
+        (other) => [toAddressNumber(other.address), other.node_id] as const,
+      );
       forwarder?.setRoutes(network.network_id, new Map(routes));
     }
     for (const id of ids) this.#update(id);
@@ -144,7 +146,7 @@ export class PacketSwitch {
       const timer = clock.after(ms, () => void this.hold(holdId, networkIds, 0));
       this.#holds.set(holdId, { networkIds, timer });
     }
-    forwarder?.setHeld([...this.#holds.values()].flatMap((one) => one.networkIds));
+    forwarder?.setHeld([...this.#holds.values()].flatMap((hold) => hold.networkIds));
     await forwarder?.settled();
     return wasHeld;
   }

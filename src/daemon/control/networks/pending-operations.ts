@@ -100,7 +100,7 @@ export class PendingOperations {
         catalog.subscribe(({ kind, id }) => kind === "network" && this.#queue.add(id)),
         nodes.onChange(() => this.#queue.hurryAll()),
       ],
-      isDue: (key) => this.#list(key).some((one) => this.#chooseNode(one) === nodeId),
+      isDue: (key) => this.#list(key).some((operation) => this.#chooseNode(operation) === nodeId),
       run: async (key) => {
         const error = await this.#lock.run(key, () => this.#settleAbandoned(key));
         if (error !== undefined) throw error;
@@ -155,7 +155,7 @@ export class PendingOperations {
     if (changesStatus(plan) && !(await records.read("network", key).catch(() => undefined)))
       return unrecorded;
     // What an earlier pause or resume has left to undo would work against this one.
-    const stays = (one: Operation) => plan.kind === "fork" || !changesStatus(one);
+    const stays = (operation: Operation) => plan.kind === "fork" || !changesStatus(operation);
     const add = (all: Operation[], current: NetworkRecord) =>
       current.network_id !== network_id || all.some(({ state }) => state === "running")
         ? undefined
@@ -210,10 +210,11 @@ export class PendingOperations {
       if (this.#runsElsewhere(known)) continue;
       const claim = { claim_id: random.uuid(), node_id, state: "running" } as const;
       // The local record may be older than a commit.
-      const take = (one: Operation) => (one.state === "done" ? [] : { ...one, ...claim });
+      const take = (operation: Operation) =>
+        operation.state === "done" ? [] : { ...operation, ...claim };
       const stored = await this.#change(key, (all) =>
         all.some(hasClaim(known))
-          ? all.flatMap((one) => (hasClaim(known)(one) ? take(one) : one))
+          ? all.flatMap((operation) => (hasClaim(known)(operation) ? take(operation) : operation))
           : undefined,
       );
       const taken = stored.find(hasClaim(claim));
@@ -234,14 +235,16 @@ export class PendingOperations {
       // A fork that another node has undone may have made further copies since.
       const isLate = rest?.kind === "fork" && !all.some(isSame);
       if (!isLate && !all.some(hasClaim(operation))) return undefined;
-      return [...all.filter((one) => !isSame(one)), ...waiting];
+      return [...all.filter((operation) => !isSame(operation)), ...waiting];
     });
   }
 
   #replace(key: string, claimed: Operation, next: readonly Operation[]): Promise<Operation[]> {
     const isOwn = hasClaim(claimed);
     return this.#change(key, (all) =>
-      all.some(isOwn) ? all.flatMap((one) => (isOwn(one) ? next : one)) : undefined,
+      all.some(isOwn)
+        ? all.flatMap((operation) => (isOwn(operation) ? next : operation))
+        : undefined,
     );
   }
 
@@ -260,5 +263,5 @@ export class PendingOperations {
 }
 
 function hasClaim({ claim_id }: Pick<Operation, "claim_id">) {
-  return (one: Operation): boolean => one.claim_id === claim_id;
+  return (operation: Operation): boolean => operation.claim_id === claim_id;
 }

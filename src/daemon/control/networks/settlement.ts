@@ -97,7 +97,9 @@ async function completeDeletion(deps: SettlementDeps, key: string, operation: Op
   const deleted = new Set(members.map(({ sandbox_id, created_at }) => sandbox_id + created_at));
   const removal = deps.records.update("network", key, (network) => {
     if (network?.network_id !== network_id) return undefined;
-    const others = network.members.filter((one) => !deleted.has(one.sandbox_id + one.created_at));
+    const others = network.members.filter(
+      (member) => !deleted.has(member.sandbox_id + member.created_at),
+    );
     assertNetworkUnused({ ...network, members: others }, [], {});
     assertNoForkLeft(listOperations(network), network.name);
     return null;
@@ -144,7 +146,8 @@ export function describeState(kind: Operation["kind"], { failures, rest }: Settl
     stuck
       .slice(0, 1)
       .map(
-        (one) => `${listNames(listFailed(stuck))} may stay ${changed} (${describeFailure(one)})`,
+        (failure) =>
+          `${listNames(listFailed(stuck))} may stay ${changed} (${describeFailure(failure)})`,
       ),
     "its other members are as before",
   ]

@@ -14,7 +14,10 @@ interface Measured {
 }
 
 /** Lists each step after the steps that it was made from. */
-async function measure({ cache, content }: CachedStepDeps, isOwn: (one: StepResult) => boolean) {
+async function measure(
+  { cache, content }: CachedStepDeps,
+  isOwn: (stepResult: StepResult) => boolean,
+) {
   await cache.load();
   const measured: Measured[] = [];
   for (const result of cache.list().filter(isOwn)) {
@@ -41,7 +44,7 @@ function describe({ nodeId, cache }: CachedStepDeps, steps: readonly Measured[])
 }
 
 export const listCachedSteps = async (deps: CachedStepDeps, project: string | undefined) =>
-  describe(deps, await measure(deps, (one) => one.project === project));
+  describe(deps, await measure(deps, (dependency) => dependency.project === project));
 
 /** Lists the steps that are left over when the most recently used steps have filled the bytes. */
 function listBeyond(deps: CachedStepDeps, steps: readonly Measured[], bytes: number): Measured[] {
@@ -59,7 +62,7 @@ export async function pruneCachedSteps(
 ): Promise<CachedStep[]> {
   const { cache, clock } = deps;
   const takesAll = all_projects && project === undefined;
-  const steps = await measure(deps, (one) => takesAll || one.project === project);
+  const steps = await measure(deps, (dependency) => takesAll || dependency.project === project);
   const due = new Set(listBeyond(deps, steps, keep_bytes).map(({ result }) => result.id));
   const named = ids === undefined ? due : new Set(ids);
   const latestMs = unused_s ? clock.now() - unused_s * 1_000 : Infinity;

@@ -62,7 +62,9 @@ export function createNodePruner(deps: NodePrunerDeps): NodePruner {
       for (const some of slices(due, RELEASES_AT_ONCE)) await Promise.all(some.map(release));
       // A project must not keep the collectors busy with requests that delete nothing.
       if (project === undefined || steps.length + named.size > 0) await deps.collectFiles();
-      const parents = cache.list().flatMap((one) => (one.project === project && one.parent) || []);
+      const parents = cache
+        .list()
+        .flatMap((stepResult) => (stepResult.project === project && stepResult.parent) || []);
       return {
         steps,
         freed_bytes: measureFreed(before, await listFiles(deps.measuredDirs)),

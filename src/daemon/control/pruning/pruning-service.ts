@@ -54,7 +54,7 @@ export function createPruningService(deps: PruningDeps): PruningService {
       const prepared = await askNodes(deps, project, (id) => pruning.call(id, "prepare_prune", {}));
       await deps.catchUp();
       // A node that is silent now may be running an import, and objects by itself.
-      const held = new Set(prepared.results.flatMap((one) => one.held));
+      const held = new Set(prepared.results.flatMap((result) => result.held));
       // The grace period lets an operator undo the deletions of others, so ending it needs `admin`.
       const takesAll =
         project === undefined && (context.caller === undefined || context.caller.role === "admin");
@@ -66,11 +66,11 @@ export function createPruningService(deps: PruningDeps): PruningService {
       const { results, unanswered } = await askNodes(deps, project, (nodeId) =>
         pruning.call(nodeId, "prune", { project, artifact_ids, build_cache }),
       );
-      const steps = results.flatMap((one) => one.steps);
-      const parents = new Set(results.flatMap((one) => one.cached_parents));
+      const steps = results.flatMap((result) => result.steps);
+      const parents = new Set(results.flatMap((result) => result.cached_parents));
       const freed_bytes =
         project === undefined
-          ? results.reduce((sum, one) => sum + one.freed_bytes, 0)
+          ? results.reduce((sum, result) => sum + result.freed_bytes, 0)
           : sumBytes(steps) + estimateFreed(deps, project, artifacts, parents);
       return { images, build_cache: steps, freed_bytes, unanswered };
     },
@@ -134,7 +134,7 @@ function isUndeleted(artifact: ArtifactRecord, graceMs: number): boolean {
 async function markUnreferenced({ records, cleanup, graceMs }: PruningDeps, ids: string[]) {
   const references = await cleanup.survey();
   const marked: string[] = [];
-  for (const id of ids.filter((one) => !references.has(one))) {
+  for (const id of ids.filter((id) => !references.has(id))) {
     const seen = records.get("artifact", id);
     if (seen && (!isMarked(seen) || seen.contested === true)) await cleanup.advance(id);
     const artifact = records.get("artifact", id);

@@ -125,7 +125,7 @@ export class ProjectClaims {
 
   /** Ids of the templates and snapshots that other nodes may not know yet. */
   recentTemplates(): ReadonlySet<string> {
-    for (const one of this.#listExpired(this.#written, SPREAD_MS)) this.#written.delete(one);
+    for (const claim of this.#listExpired(this.#written, SPREAD_MS)) this.#written.delete(claim);
     return new Set([...this.#written].map(({ id }) => id));
   }
 
@@ -139,7 +139,10 @@ export class ProjectClaims {
     return {
       ...report,
       used: sumAmounts([report.used, { starts_per_minute: this.#startCount }]),
-      waiting: this.waiting.map((one) => ({ ticket: one.ticket, amounts: demandedAmounts(one) })),
+      waiting: this.waiting.map((claim) => ({
+        ticket: claim.ticket,
+        amounts: demandedAmounts(claim),
+      })),
       ...(oldest && { start_frees_in_ms: oldest.at + START_WINDOW_MS - this.#clock.monotonic() }),
     };
   }

@@ -135,8 +135,9 @@ export class Quotas {
     const { byNode, unanswered } = await this.#measure(project, 0);
     const reports = [...byNode.values(), this.#ownReport(project)];
     const sizes = this.#deps.templateSizes.list(project);
-    const sum = (values: readonly number[]) => values.reduce((total, one) => total + one, 0);
-    const ofKind = (kind: string) => sum(sizes.map((one) => (one.kind === kind ? one.bytes : 0)));
+    const sum = (values: readonly number[]) => values.reduce((total, number) => total + number, 0);
+    const ofKind = (kind: string) =>
+      sum(sizes.map((size) => (size.kind === kind ? size.bytes : 0)));
     const disk = {
       sandboxes: sum(reports.map(({ sandbox_bytes }) => sandbox_bytes)),
       snapshots: ofKind("snapshot"),
@@ -330,7 +331,7 @@ export class Quotas {
       ...inventory
         .projectSandboxes(project)
         .filter(isThere)
-        .map((one) => sandboxHolding(one)),
+        .map((sandbox) => sandboxHolding(sandbox)),
       ...inventory.projectVolumes(project).filter(isThere).map(volumeHolding),
     ]);
   }

@@ -30,7 +30,9 @@ class RootfsCount {
   readonly #wholes: ReadonlySet<string>;
 
   constructor(all: readonly (ArtifactRecord | undefined)[]) {
-    this.#wholes = new Set(all.flatMap((one) => (one && !one.parts ? one.digest : [])));
+    this.#wholes = new Set(
+      all.flatMap((artifact) => (artifact && !artifact.parts ? artifact.digest : [])),
+    );
   }
 
   /** @returns the bytes that it adds */
@@ -78,7 +80,7 @@ export class TemplateSizes {
     if (artifact === undefined) return undefined;
     const paid = this.#records(project).map((record) => this.#findPaidRootfs(record));
     const count = new RootfsCount(paid);
-    for (const one of paid) count.add(one);
+    for (const artifact of paid) count.add(artifact);
     return { added: count.add(artifact), whole: artifact.data_bytes };
   }
 

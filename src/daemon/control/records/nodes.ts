@@ -72,7 +72,7 @@ export function createNodes(
       if (members.has(nodeId)) {
         if (since === undefined || config === undefined) return false;
         return Object.values(config.removed).some(
-          (one) => one.node_id === nodeId && one.at > since,
+          (removal) => removal.node_id === nodeId && removal.at > since,
         );
       }
       // A node that has outlived its cluster does not wait for the others.

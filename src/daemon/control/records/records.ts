@@ -188,8 +188,8 @@ export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Fac
     const key = `${kind}/${id}`;
     const gap = written.has(key) ? 0 : LOST_VERSIONS;
     const last = current === undefined ? time() : Math.max(current.version + gap, startedAt);
-    const entries = [...(options?.earlier ?? []), value].map((one, index) =>
-      createEntry(nodeId, kind, id, last + 1 + index, one),
+    const entries = [...(options?.earlier ?? []), value].map((version, index) =>
+      createEntry(nodeId, kind, id, last + 1 + index, version),
     );
     // If a crash lost this gap, the next start would give the same version to another value.
     const needsFlush = gap > 0 && current !== undefined && last > startedAt;
@@ -233,7 +233,8 @@ export function* templateIds(
   records: Pick<Records, "list">,
   isListed: (template: TemplateRecord) => boolean = () => true,
 ): Iterable<string | undefined> {
-  for (const one of records.list("template")) yield isListed(one) ? one.template_id : undefined;
+  for (const template of records.list("template"))
+    yield isListed(template) ? template.template_id : undefined;
 }
 
 export const activeJobIds = (records: Pick<Records, "list">): string[] =>

@@ -161,14 +161,14 @@ export class ActiveRefs {
 
   /** Returns the held state of a ref. Its id and its sandbox never change. */
   get(ref: RuntimeRef): RuntimeRef | undefined {
-    const slot = this.#bucket(ref.sandbox_id).find((one) => this.#idAt(one) === ref.id);
+    const slot = this.#bucket(ref.sandbox_id).find((slot) => this.#idAt(slot) === ref.id);
     return slot === undefined ? undefined : this.#refAt(slot);
   }
 
   delete({ id, sandbox_id }: RuntimeRef): void {
     const slots = this.#slots;
     const bucket = this.#bucket(sandbox_id);
-    const at = bucket.findIndex((one) => this.#idAt(one) === id);
+    const at = bucket.findIndex((slot) => this.#idAt(slot) === id);
     if (at < 0) return;
     const [before, slot = 0, after = 0] = [bucket[at - 1], bucket[at], bucket[at + 1]];
     if (before === undefined) this.#buckets[bucketIndex(sandbox_id)] = after;

@@ -36,7 +36,9 @@ export function* listRefFacts(
   templateId: string,
 ): Generator<{ readonly owner: string; readonly value: RefsFact }> {
   const listUsers = (sandboxes: readonly SandboxSummary[] = []) =>
-    sandboxes.flatMap((one) => (originSnapshotId(one) === templateId ? one.sandbox_id : []));
+    sandboxes.flatMap((sandbox) =>
+      originSnapshotId(sandbox) === templateId ? sandbox.sandbox_id : [],
+    );
   for (const { owner, value } of catalog.list("refs", { id: templateId })) {
     if (value === undefined || !nodes.isMember(owner)) continue;
     const gone = value.count === 0 ? [] : listUsers(inventory?.goneSandboxes(owner));

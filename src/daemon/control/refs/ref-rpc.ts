@@ -139,9 +139,9 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
     const settled = await Promise.allSettled(nodeIds.map(call));
     const responses: RefResponse[] = [];
     const unanswered: { node_id: string; reason: string }[] = [];
-    settled.forEach((one, index) => {
-      if (one.status === "fulfilled") responses.push(one.value);
-      else unanswered.push({ node_id: nodeIds[index] ?? "", reason: errorText(one.reason) });
+    settled.forEach((result, index) => {
+      if (result.status === "fulfilled") responses.push(result.value);
+      else unanswered.push({ node_id: nodeIds[index] ?? "", reason: errorText(result.reason) });
     });
     return { responses, unanswered };
   };
@@ -170,8 +170,8 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
         listAll(nodeId, filter),
       );
       return {
-        refs: responses.flatMap((one) => one.refs),
-        count: responses.reduce((sum, one) => sum + one.count, 0),
+        refs: responses.flatMap((response) => response.refs),
+        count: responses.reduce((sum, response) => sum + response.count, 0),
         unanswered,
       };
     },
@@ -193,7 +193,7 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
       const { responses, unanswered } = await callAll(members.others(), (nodeId) =>
         client.call(nodeId, "release", { sandbox_id: sandboxId, reason }),
       );
-      const count = responses.reduce((sum, one) => sum + one.count, 0);
+      const count = responses.reduce((sum, response) => sum + response.count, 0);
       // All refs of a sandbox are on one node.
       if (count > 0) return count;
       const holders = unanswered.filter(({ node_id }) => mayHaveRef(node_id, sandboxId));
@@ -205,7 +205,7 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
         client.call(nodeId, "fence", { snapshot_id: templateId, version }),
       );
       assertAll(unanswered, `${templateId} could not be locked for deletion on all nodes`);
-      return responses.flatMap((one) => one.refs);
+      return responses.flatMap((response) => response.refs);
     },
     async unfence(templateId, nodeIds, version) {
       await callAll(nodeIds, (nodeId) =>

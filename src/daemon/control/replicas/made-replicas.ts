@@ -165,7 +165,9 @@ export class MadeReplicas {
   folder(templateId: string, generation: number): string {
     const path = join(this.#deps.templatesDir, `${templateId}.g${generation}`);
     const own = [this.#serving.get(templateId), this.#unusable.get(templateId)];
-    const held = new Set([...own, ...this.#retired.values()].map((one) => one?.snapshot.dir));
+    const held = new Set(
+      [...own, ...this.#retired.values()].map((replica) => replica?.snapshot.dir),
+    );
     return path + (TRIES.find((suffix) => !held.has(path + suffix)) ?? "");
   }
 

@@ -44,8 +44,8 @@ export function traceReplica(
     if (hasEnded) return;
     hasEnded = true;
     const context = tracer.begin(isLate ? undefined : job()?.trace?.span);
-    for (const one of [...steps, { ...open, errorCode }]) {
-      tracer.record(tracer.begin(context.span), one);
+    for (const span of [...steps, { ...open, errorCode }]) {
+      tracer.record(tracer.begin(context.span), span);
     }
     const attributes = { job_id, template_id, artifact_id };
     tracer.record(context, { name: "replica", startMs, attributes, errorCode });

@@ -198,8 +198,8 @@ export class ReplicasWorker {
   }
 
   #considerUsers(): void {
-    const hasArrived = (one: { artifact_id?: string | undefined }) =>
-      this.#arrived.has(one.artifact_id);
+    const hasArrived = (replica: { artifact_id?: string | undefined }) =>
+      this.#arrived.has(replica.artifact_id);
     for (const template of this.#deps.records.list("template")) {
       if (hasArrived(template) || template.frozen?.files.some(hasArrived))
         this.#work.consider(template.template_id);

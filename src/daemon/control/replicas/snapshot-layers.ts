@@ -105,11 +105,11 @@ export class SnapshotLayers {
     const { records, receiver, findReplica } = this.#deps;
     const [latest] = [...records.list("template")]
       .filter(
-        (one) =>
-          one.artifact_id === artifact_id &&
-          one.project === project &&
-          one.frozen?.layers &&
-          findReplica(one.template_id),
+        (template) =>
+          template.artifact_id === artifact_id &&
+          template.project === project &&
+          template.frozen?.layers &&
+          findReplica(template.template_id),
       )
       .sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
     return receiver.findStored(latest?.frozen?.layers ?? []);

@@ -46,7 +46,10 @@ export async function allCaughtUp(
   clock: Pick<Clock, "after">,
   all: readonly Pick<Tracked<unknown>, "caughtUp">[],
 ): Promise<void> {
-  await withTimeLimit(Promise.all(all.map((one) => one.caughtUp())), { clock, ms: MAX_WAIT_MS });
+  await withTimeLimit(Promise.all(all.map((tracker) => tracker.caughtUp())), {
+    clock,
+    ms: MAX_WAIT_MS,
+  });
 }
 
 /** @returns the results by template */

@@ -25,7 +25,7 @@ export function withFailFast(transport: Transport, { members, liveness }: ReachD
   const assertInReach = (peer: string): void => {
     // `findNode` leaves out suspended members.
     const nodeId =
-      members.findNode(peer) ?? members.others().find((one) => members.findPeer(one) === peer);
+      members.findNode(peer) ?? members.others().find((other) => members.findPeer(other) === peer);
     if (nodeId === undefined) return;
     const isUp = liveness.isUp(nodeId);
     if (isUp && !liveness.isLinkBroken(nodeId)) return;

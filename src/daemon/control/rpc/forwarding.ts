@@ -47,7 +47,7 @@ export function withForwarding(
   const client = createRpcClient({ transport: direct, members }, forwardProtocol);
   return overrideTransport(direct, {
     async request(to, id, bytes, options) {
-      const protocol = FORWARDED.find((one) => one === id);
+      const protocol = FORWARDED.find((protocol) => protocol === id);
       const nodeId = protocol && members.findNode(to);
       if (protocol === undefined || nodeId === undefined || !liveness.isLinkBroken(nodeId))
         return direct.request(to, id, bytes, options);

@@ -224,7 +224,9 @@ export class SandboxHandOver {
       });
     }
     await driver.moves?.rename(sandboxId, names.sandbox_id, volumes);
-    const isPaused = (await driver.paused()).some((one) => one.sandboxId === names.sandbox_id);
+    const isPaused = (await driver.paused()).some(
+      (sandbox) => sandbox.sandboxId === names.sandbox_id,
+    );
     if (registry.listed([names.sandbox_id]).length > 0) return;
     const at = timestampNow(clock);
     const copy: SandboxInfo = {

@@ -125,7 +125,7 @@ export class EgressPolicies {
     const added = await Promise.all(wanted.map((use) => this.#planSecret(use, project, before)));
     const secrets = [
       ...new Map(
-        [...(before?.secrets ?? []), ...added].map((one) => [toSecretVariable(one), one]),
+        [...(before?.secrets ?? []), ...added].map((secret) => [toSecretVariable(secret), secret]),
       ).values(),
     ];
     const update = (present: EgressRules): EgressRules => ({
@@ -225,8 +225,8 @@ export class EgressPolicies {
       ...rules,
       redirectedPorts: egress.ports,
       // A secret whose key is lost counts as deleted, so that the others keep working.
-      secrets: (await Promise.allSettled(secrets)).flatMap((one) =>
-        one.status === "fulfilled" ? one.value : [],
+      secrets: (await Promise.allSettled(secrets)).flatMap((result) =>
+        result.status === "fulfilled" ? result.value : [],
       ),
       authority: record && {
         certificate: record.certificate,
@@ -295,7 +295,7 @@ export class EgressPolicies {
     // Programs in a snapshot keep their placeholder.
     const {
       placeholder = `tc_placeholder_${Buffer.from(this.#deps.random.bytes(16)).toString("hex")}`,
-    } = before?.secrets.find((one) => one.name === name) ?? {};
+    } = before?.secrets.find((secret) => secret.name === name) ?? {};
     return { ...use, name, placeholder };
   }
 

@@ -44,7 +44,7 @@ export class RequestLog {
         await makeDir();
         const saved = new Set(await this.#read(name));
         await folders.write(join(dir, name), JSON.stringify([...saved]));
-        const later = this.#unsaved.get(name)?.filter((one) => !saved.has(one)) ?? [];
+        const later = this.#unsaved.get(name)?.filter((request) => !saved.has(request)) ?? [];
         if (later.length === 0) this.#unsaved.delete(name);
         else this.#unsaved.set(name, later);
       });

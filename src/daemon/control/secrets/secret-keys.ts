@@ -126,7 +126,7 @@ export class SecretKeys {
     return Promise.all(
       [...new Set(used)].map(async (keyId) => ({
         keyId,
-        count: used.filter((one) => one === keyId).length,
+        count: used.filter((id) => id === keyId).length,
         state: await checkKey(keyId),
       })),
     );
@@ -188,7 +188,7 @@ export class SecretKeys {
         .others()
         .map((nodeId) => this.#rpc.call(nodeId, "get", { key_id }).catch(() => undefined)),
     );
-    const key = responses.find((one) => toKeyId(one?.key ?? "") === key_id)?.key;
+    const key = responses.find((response) => toKeyId(response?.key ?? "") === key_id)?.key;
     if (key !== undefined) await this.#store(key);
     return { key, isLost: key === undefined && !responses.includes(undefined) };
   }

@@ -68,7 +68,8 @@ export async function readSecret(
     throw notFound(name);
   const byId = name.startsWith("sec_")
     ? [...records.list("secret")].find(
-        (one) => one.secret_id === name && (project === undefined || one.project === project),
+        (secret) =>
+          secret.secret_id === name && (project === undefined || secret.project === project),
       )
     : undefined;
   const key = toSecretKey(byId?.project ?? project, byId?.name ?? name);
@@ -136,7 +137,8 @@ export function createSecretService(
     async create({ name, value, hosts, rules, labels = {} }, { caller }) {
       const project = caller?.project;
       if (
-        [...records.list("secret")].filter((one) => one.project === project).length >= MAX_SECRETS
+        [...records.list("secret")].filter((secret) => secret.project === project).length >=
+        MAX_SECRETS
       )
         throw new AppError("quota_exceeded", `a project may have ${MAX_SECRETS} secrets`);
       const now = timestampNow(clock);

@@ -53,7 +53,7 @@ export class SecretUserFinder {
   async list({ project, name: given }: Pick<SecretInfo, "project" | "name">): Promise<SecretUsers> {
     const name = given.toLowerCase();
     const page = await this.#deps.listCluster(withoutUndefined({ cluster: true, project }));
-    const sandboxes = page.items.filter((one) => one.project === project);
+    const sandboxes = page.items.filter((sandbox) => sandbox.project === project);
     const unanswered = [...(page.unanswered ?? [])];
     const askNode = async (node_id: string): Promise<readonly string[]> => {
       try {
@@ -67,13 +67,13 @@ export class SecretUserFinder {
     };
     const nodeIds = new Set(sandboxes.filter(setsHeaders).map(({ node_id }) => node_id));
     const inHeaders = new Set((await Promise.all([...nodeIds].map(askNode))).flat());
-    const items = sandboxes.flatMap(({ sandbox_id, node_id, status, egress, ...one }) => {
+    const items = sandboxes.flatMap(({ sandbox_id, node_id, status, egress, ...user }) => {
       const variables = (egress?.secrets ?? [])
         .filter((use) => use.name.toLowerCase() === name)
         .flatMap(({ variable }) => variable ?? []);
       const in_header = inHeaders.has(sandbox_id);
       return variables.length > 0 || in_header
-        ? withoutUndefined({ sandbox_id, name: one.name, node_id, status, variables, in_header })
+        ? withoutUndefined({ sandbox_id, name: user.name, node_id, status, variables, in_header })
         : [];
     });
     return unanswered.length === 0 ? { items } : { items, unanswered };
@@ -82,11 +82,12 @@ export class SecretUserFinder {
   async #listOwn(project: string | undefined, name: string): Promise<string[]> {
     const { egress, listLocal, findEgress } = this.#deps;
     const ids: string[] = [];
-    for (const one of listLocal()) {
-      const stored = one.project === project && setsHeaders(one) && findEgress(one.sandbox_id);
+    for (const sandbox of listLocal()) {
+      const stored =
+        sandbox.project === project && setsHeaders(sandbox) && findEgress(sandbox.sandbox_id);
       // Rules that cannot be decrypted send nothing.
       const names = stored ? await egress.listHeaderSecrets(stored).catch(() => []) : [];
-      if (names.some((used) => used === name)) ids.push(one.sandbox_id);
+      if (names.some((used) => used === name)) ids.push(sandbox.sandbox_id);
     }
     return ids;
   }

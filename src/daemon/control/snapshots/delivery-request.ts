@@ -97,7 +97,7 @@ async function plan(
   const withRoom = async (node: NodeFact): Promise<NodeFact> => {
     const { node_id } = node;
     const isHolder = state.replicas.some(
-      (one) => one.node_id === node_id && one.status === "READY",
+      (replica) => replica.node_id === node_id && replica.status === "READY",
     );
     if (isHolder || node.drained || !inScope(node, requested)) return node;
     const storage = await findStorageForWrite(deps, node, deliveryBytes(state, node_id));

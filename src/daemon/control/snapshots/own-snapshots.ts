@@ -60,24 +60,24 @@ export class OwnSnapshots implements WorkKind {
   }
 
   /** @returns false if it has to wait for other nodes */
-  async #settle(one: KeptSnapshot): Promise<boolean> {
+  async #settle(keptSnapshot: KeptSnapshot): Promise<boolean> {
     const { catalog, replicas, facts } = this.#deps;
-    const { id, snapshot } = one;
+    const { id, snapshot } = keptSnapshot;
     const entry = catalog.get(CLUSTER, "template", id);
     if (entry !== undefined && entry.value === undefined) {
       await replicas.sidecars.remove(snapshot.dir);
       return true;
     }
-    const record = entry?.value ?? (await this.#giveRecord(one));
+    const record = entry?.value ?? (await this.#giveRecord(keptSnapshot));
     if (record === undefined) return this.#nameless.has(id);
     // A job or a deletion is working on the snapshot.
     if (record.status === "CREATING" || record.status === "DELETING") return true;
-    if (one.reason === undefined) await replicas.sidecars.write({ record, snapshot });
+    if (keptSnapshot.reason === undefined) await replicas.sidecars.write({ record, snapshot });
     const wanted = record.desired_nodes.includes(facts.nodeId)
       ? record
       : await this.#addSelf(id, record);
-    if (one.reason === undefined) await this.#publishReady(wanted, snapshot);
-    else await this.#publishUnusable(wanted, one.reason);
+    if (keptSnapshot.reason === undefined) await this.#publishReady(wanted, snapshot);
+    else await this.#publishUnusable(wanted, keptSnapshot.reason);
     return true;
   }
 

@@ -15,7 +15,9 @@ function ambiguousError(reference: string, found: readonly TemplateRecord[]): Ap
     .toSorted((a, b) => (a.created_at < b.created_at ? 1 : -1))
     .slice(0, MAX_NAMED)
     .map(({ template_id, created_at }) => ({ snapshot_id: template_id, created_at }));
-  const texts = candidates.map((one) => `${one.snapshot_id} (created ${one.created_at})`);
+  const texts = candidates.map(
+    (candidate) => `${candidate.snapshot_id} (created ${candidate.created_at})`,
+  );
   if (found.length > MAX_NAMED) texts.push(`and ${found.length - MAX_NAMED} more`);
   const what = `${found.length} snapshots have the name ${JSON.stringify(reference)}`;
   return new AppError("name_ambiguous", `${what}: ${texts.join(", ")}`, {
@@ -24,7 +26,7 @@ function ambiguousError(reference: string, found: readonly TemplateRecord[]): Ap
 }
 
 /** Keeps the snapshots that pass the test, or all snapshots if none passes. */
-function prefer(found: readonly TemplateRecord[], test: (one: TemplateRecord) => boolean) {
+function prefer(found: readonly TemplateRecord[], test: (template: TemplateRecord) => boolean) {
   const preferred = found.filter(test);
   return preferred.length > 0 ? preferred : found;
 }
@@ -48,16 +50,16 @@ export function idOfSnapshot(records: Reader, reference: string, sandboxId?: str
   if (known !== undefined && (owner === undefined || owner === known.project)) return id;
   const { project, name } = parseReference(records, reference);
   if (name === "") return reference;
-  const isOfSandbox = (one: TemplateRecord) =>
-    sandboxId !== undefined && one.origin_sandbox_id === sandboxId;
+  const isOfSandbox = (template: TemplateRecord) =>
+    sandboxId !== undefined && template.origin_sandbox_id === sandboxId;
   const named = [...records.list("template")].filter(
-    (one) =>
-      one.kind === "snapshot" &&
-      one.display_name === name &&
-      (one.project === project || (project === undefined && isOfSandbox(one))),
+    (template) =>
+      template.kind === "snapshot" &&
+      template.display_name === name &&
+      (template.project === project || (project === undefined && isOfSandbox(template))),
   );
-  const present = prefer(named, (one) => one.status !== "DELETING");
-  const found = prefer(present, (one) => isOfSandbox(one) && one.status === "READY");
+  const present = prefer(named, (template) => template.status !== "DELETING");
+  const found = prefer(present, (template) => isOfSandbox(template) && template.status === "READY");
   if (found.length > 1) throw ambiguousError(reference, found);
   return found[0]?.template_id ?? reference;
 }

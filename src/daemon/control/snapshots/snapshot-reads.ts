@@ -105,11 +105,11 @@ export function createSnapshotReads(
       if (id !== undefined && records.get("template", id) === undefined) {
         throw new AppError("template_not_found", `no template or snapshot ${JSON.stringify(id)}`);
       }
-      const visible = [...records.list("template")].filter((one) =>
-        maySeeTemplate({ project }, one),
+      const visible = [...records.list("template")].filter((template) =>
+        maySeeTemplate({ project }, template),
       );
       return lineage(
-        visible.map((one) => templateSeenBy(project, one)),
+        visible.map((template) => templateSeenBy(project, template)),
         id,
       );
     },

@@ -100,7 +100,7 @@ export class SnapshotsWorker {
       name: "snapshots-without-job",
       resyncMs: RESYNC_MS,
       keysPerTurn: SCANNED_PER_TURN,
-      list: () => templateIds(records, (one) => this.#mayBeOrphan(one)),
+      list: () => templateIds(records, (record) => this.#mayBeOrphan(record)),
       isDue: (id) => this.#mayBeOrphan(records.get("template", id)),
       run: (id) => this.#endOrphan(id),
     });
@@ -366,8 +366,8 @@ export class SnapshotsWorker {
       throw new AppError("template_has_no_ready_replica", `the files of ${id}: ${why}`);
     }
     const past = [...records.list("job")]
-      .filter((one) => one.operation === "SNAPSHOT_ROLLBACK" && one.sandbox_id === sandboxId)
-      .map((one) => one.sandbox_gen ?? 0);
+      .filter((job) => job.operation === "SNAPSHOT_ROLLBACK" && job.sandbox_id === sandboxId)
+      .map((job) => job.sandbox_gen ?? 0);
     const generation = Math.max(refs.nextGeneration(sandboxId), Math.max(0, ...past) + 1);
     const from_id = info.snapshot_id ?? info.template_id;
     await this.#enter(job, "ROLLBACK_DRIVING", undefined, { sandbox_gen: generation, from_id });

@@ -51,9 +51,9 @@ export class ImageNames {
 
   list(): ImageInfo[] {
     return [...this.#deps.records.list("template")]
-      .filter((one) => isOwnTemplate(one, this.#project))
+      .filter((template) => isOwnTemplate(template, this.#project))
       .sort(newestFirst)
-      .flatMap((one) => this.#describe(one));
+      .flatMap((template) => this.#describe(template));
   }
 
   /** Also finds the operator's shared images. */

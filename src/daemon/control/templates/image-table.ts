@@ -86,16 +86,20 @@ export class ImageTable {
     if (step !== undefined && step.pulled_digest === undefined) {
       if (target !== undefined) return { template: target, isGiven: true };
       // The newest conversion may be a version that the registry has withdrawn.
-      step = records.find(isPullRecord)?.history.findLast((one) => one.pulled_digest !== undefined);
+      step = records
+        .find(isPullRecord)
+        ?.history.findLast((move) => move.pulled_digest !== undefined);
     }
     if (step === undefined) return { template: sources[0] };
     // A newer image without a record of its name, such as an imported image, takes the name.
-    const later = sources.find((one) => !one.image?.verified && one.created_at > step.asked_at);
+    const later = sources.find(
+      (source) => !source.image?.verified && source.created_at > step.asked_at,
+    );
     if (later !== undefined) return { template: later, pulledDigest: this.#findDigest(later) };
     const { pulled_digest: pulledDigest } = step;
     if (target && target.image?.key) return { template: target, pulledDigest };
     return {
-      template: sources.find((one) => this.#findDigest(one) === pulledDigest),
+      template: sources.find((source) => this.#findDigest(source) === pulledDigest),
       pulledDigest,
     };
   }

@@ -77,15 +77,15 @@ function isStale(templates: Templates, { template_id }: TemplateInfo): boolean {
   }
 }
 
-const isUsable = (templates: Templates, one: TemplateInfo): boolean =>
-  !["FAILED", "DELETING"].includes(one.status) && !isStale(templates, one);
+const isUsable = (templates: Templates, template: TemplateInfo): boolean =>
+  !["FAILED", "DELETING"].includes(template.status) && !isStale(templates, template);
 
 /** Lists the project's usable templates with the key, newest first. */
 const listUsable = (templates: Templates, key: string, project: string | undefined) =>
   templates
     .list({ image_key: key, kind: "template", ...(project && { project }) })
     .items.filter((template) => template.project === project)
-    .filter((one) => isUsable(templates, one));
+    .filter((template) => isUsable(templates, template));
 
 /** The settings that tell an image's templates apart. They idle until they get a main command. */
 function toSettings(request: ImageTemplateRequest, hasSize: boolean) {
@@ -172,11 +172,11 @@ export async function ensureImageTemplate(
     platform === undefined ||
     listDecidingNodes(nodes).map(getPreferredArchitecture).includes(platform);
   const settings = { ...toSettings(request, hasSize), ...(!isUsual && { platform }) };
-  const hasPlatform = (one: TemplateInfo) =>
+  const hasPlatform = (template: TemplateInfo) =>
     platform === undefined ||
-    one.status === "PENDING" ||
-    getArchitecture(one) === platform ||
-    one.variants?.some(
+    template.status === "PENDING" ||
+    getArchitecture(template) === platform ||
+    template.variants?.some(
       ({ architecture, error }) => architecture === platform && error === undefined,
     ) === true;
   const key = toImageKey(reference, settings);
@@ -185,15 +185,18 @@ export async function ensureImageTemplate(
   const find = (source: ImageName = name) => {
     // A digest also means the images that were pulled by a tag.
     const byTag = reference.includes("@") ? imageTable.listFromSource(source) : [];
-    const keys = new Set([key, ...byTag.map((one) => toImageKey(findSourceName(one), settings))]);
+    const keys = new Set([
+      key,
+      ...byTag.map((template) => toImageKey(findSourceName(template), settings)),
+    ]);
     return [...keys]
-      .flatMap((one) => listUsable(templates, one, source.project))
-      .filter((one) => maySeeTemplate(name, one))
+      .flatMap((key) => listUsable(templates, key, source.project))
+      .filter((template) => maySeeTemplate(name, template))
       .filter(
-        (one) =>
+        (template) =>
           !reference.includes("@sha256:") ||
           isLocal ||
-          reference.endsWith(`@${one.image?.digest ?? ""}`),
+          reference.endsWith(`@${template.image?.digest ?? ""}`),
       )
       .filter(hasPlatform);
   };
@@ -216,8 +219,8 @@ export async function ensureImageTemplate(
     );
     if (given.length > 0 && template && !isImage(template))
       return templates.ensureIdleImage(template, context);
-    const isPulled = (one: TemplateInfo) =>
-      pulledDigest === undefined || one.image?.digest === pulledDigest;
+    const isPulled = (template: TemplateInfo) =>
+      pulledDigest === undefined || template.image?.digest === pulledDigest;
     for (const known of given.length > 0 ? given : find(source).filter(isPulled)) {
       const config = records.get("artifact", known.artifact_id)?.image_config;
       if (config !== undefined) return { ...describe(known), ...describeImage(config) };

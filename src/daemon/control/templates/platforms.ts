@@ -95,5 +95,5 @@ export function readVariant(
 ): TemplateRecord {
   const template = records.get("template", id);
   if (template === undefined) throw new AppError("template_not_found", `template ${id} is gone`);
-  return requireVariant(template, architecture, (one) => records.get("template", one));
+  return requireVariant(template, architecture, (id) => records.get("template", id));
 }

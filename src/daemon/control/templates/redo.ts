@@ -209,13 +209,13 @@ export async function submitRedos(
     error === undefined ? (template_id ?? []) : [],
   );
   const [jobIds, errors]: [string[], unknown[]] = [[], []];
-  for (const one of [id, ...others]) {
+  for (const templateId of [id, ...others]) {
     try {
-      jobIds.push(await submitRedo(deps, one, request, context));
+      jobIds.push(await submitRedo(deps, templateId, request, context));
     } catch (error) {
       const hasNoTarget =
         isAppError(error, "no_template_nodes") || isAppError(error, "no_failed_template_replicas");
-      if (one === id && !hasNoTarget) throw error;
+      if (templateId === id && !hasNoTarget) throw error;
       errors.push(error);
     }
   }

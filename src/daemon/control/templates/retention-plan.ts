@@ -43,7 +43,9 @@ function judge(
 ): RetentionItem | undefined {
   const key = lineKey(template);
   const all = policy.keep_last > 0 ? [...deps.records.list("template")] : [];
-  const line = all.filter((one) => one.variant_of === undefined && lineKey(one) === key);
+  const line = all.filter(
+    (template) => template.variant_of === undefined && lineKey(template) === key,
+  );
   const limits = new Map([[key, limitOfLine(policy, line, deps.clock.now()) ?? ""]]);
   return planRetention(policy, retentionInput(deps, [template]), limits)[0];
 }
@@ -75,7 +77,8 @@ export async function planAll(
   const { records, clock } = deps;
   const isOff = isRetentionOff(policy);
   const templates = [...records.list("template")].filter(
-    (one) => one.variant_of === undefined && (!isOff || one.expire_after_s !== undefined),
+    (template) =>
+      template.variant_of === undefined && (!isOff || template.expire_after_s !== undefined),
   );
   const limits = new Map<string, string>();
   const lines = policy.keep_last > 0 ? groupBy(templates, lineKey) : [];
@@ -100,7 +103,7 @@ function retentionInput(deps: PlanDeps, templates: readonly TemplateRecord[]) {
     use(id: string) {
       const use = { count: 0, lastUsedAt: "", saidAt: [] as string[] };
       const ids = [id, ...listVariantIds(records.get("template", id))];
-      for (const { value } of ids.flatMap((one) => [...listRefFacts(deps, one)])) {
+      for (const { value } of ids.flatMap((id) => [...listRefFacts(deps, id)])) {
         const { count, last_used_at: at = "" } = value;
         use.count += count;
         use.saidAt.push(at);

@@ -344,7 +344,7 @@ export async function dropForgottenTags(records: Records): Promise<void> {
   // Without the record of its last pull, a name would mean an outdated image again.
   const templates = forgotten.some(isPullRecord) ? [...records.list("template")] : [];
   const sources = new Set(
-    templates.map((one) => qualifiedName(one.project, findSourceName(one) ?? "")),
+    templates.map((template) => qualifiedName(template.project, findSourceName(template) ?? "")),
   );
   for (const tag of forgotten) {
     const { name, history, image = "" } = tag;

@@ -74,7 +74,7 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
   const known = [...catalog.list("template", { owner: CLUSTER })].flatMap(
     ({ value }) => value ?? [],
   );
-  const ids = new Set([...known.map((one) => one.template_id), ...builds.templates()]);
+  const ids = new Set([...known.map((template) => template.template_id), ...builds.templates()]);
   const all = new SortedIndex([...ids].map((id) => ({ id, created_at: bornAt(id) ?? "" })));
   let unordered: readonly Build[] | undefined;
   /** The template that the latest entry has changed. Later listeners can't find a deleted job's. */
@@ -142,7 +142,8 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
     listJobs: builds.of,
     builds: () =>
       (unordered ??= Array.from(all.from(), ({ id }) => listed(id, givenName)).filter(
-        (one): one is ListedTemplate => one !== undefined && one.variant_of === undefined,
+        (template): template is ListedTemplate =>
+          template !== undefined && template.variant_of === undefined,
       )),
     *from(key, imageKey) {
       for (const entry of (imageKey === undefined ? all : orderOf(imageKey)).from(key)) {

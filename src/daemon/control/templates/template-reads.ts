@@ -170,16 +170,16 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     if (template !== undefined) return template;
     throw new AppError("template_not_found", `template ${id} has no stored request yet`);
   };
-  const toSortable = (one: ListedTemplate): SortableTemplate => ({
-    template_id: one.template_id,
-    project: one.project,
-    status: one.status,
-    display_name: one.display_name,
-    image_info: one.image_info,
-    image_names: listNames(one.template_id),
-    origin_sandbox_id: one.origin_sandbox_id,
-    artifact_data_bytes: record.artifact(one.artifact_id)?.data_bytes,
-    updated_at: one.updated_at,
+  const toSortable = (template: ListedTemplate): SortableTemplate => ({
+    template_id: template.template_id,
+    project: template.project,
+    status: template.status,
+    display_name: template.display_name,
+    image_info: template.image_info,
+    image_names: listNames(template.template_id),
+    origin_sandbox_id: template.origin_sandbox_id,
+    artifact_data_bytes: record.artifact(template.artifact_id)?.data_bytes,
+    updated_at: template.updated_at,
   });
   let revision = 0;
   catalog.subscribe(({ kind }) => {
@@ -194,7 +194,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       const page = order
         ? takeSortedPage(rows, pageSize(limit), { order, next_token }, toSortable)
         : takePage(rows, pageSize(limit), BY_AGE, count_up_to);
-      return { ...page, items: page.items.map((one) => one.view()) };
+      return { ...page, items: page.items.map((template) => template.view()) };
     },
     get: findTemplate,
     storedRequest: (id) => ({

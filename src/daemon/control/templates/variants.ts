@@ -134,7 +134,7 @@ export class Variants {
       !listVariantIds(records.get("template", variant_of)).includes(template_id);
     yield* templateIds(
       records,
-      (one) => isOrphan(one) || preferred.some((name) => this.#lacks(one, name, false)),
+      (record) => isOrphan(record) || preferred.some((name) => this.#lacks(record, name, false)),
     );
     for (const job of records.list("job")) yield isOrphan(job) ? job.template_id : undefined;
   }

@@ -66,14 +66,14 @@ export class Receiver {
         else if (known.name === file.name) return known;
         else if (await files.link(known.path, path)) return { ...known, path };
       }
-      const reads = [...damaged, ...findSimilarFiles(file, wanted, options.earlier)].map((one) =>
-        files.manifest(one, { signal, pace }).then(
-          ({ manifest }) => [{ path: one.path, manifest }],
+      const reads = [...damaged, ...findSimilarFiles(file, wanted, options.earlier)].map((file) =>
+        files.manifest(file, { signal, pace }).then(
+          ({ manifest }) => [{ path: file.path, manifest }],
           () => [],
         ),
       );
       const { chunkSizeBytes } = await fetcher.fetch(file, (await Promise.all(reads)).flat());
-      if (damaged.some((one) => one.path === content.find(digest)?.path))
+      if (damaged.some((file) => file.path === content.find(digest)?.path))
         await content.drop(digest);
       return { path, digest, chunkBytes: chunkSizeBytes };
     };
@@ -110,10 +110,10 @@ export class Receiver {
   ): AsyncGenerator<KnownFile> {
     const { content, store, driver } = this.#deps;
     const { name, digest } = file;
-    const equal = earlier.filter((one) => one.digest === digest);
-    yield* equal.filter((one) => one.name === name).slice(0, 1);
+    const equal = earlier.filter((file) => file.digest === digest);
+    yield* equal.filter((file) => file.name === name).slice(0, 1);
     if (!isSharedContent(file)) return;
-    const stored = content.find(digest) ?? equal.find((one) => one.name !== name);
+    const stored = content.find(digest) ?? equal.find((file) => file.name !== name);
     if (stored !== undefined) yield stored;
     if (file.is_base !== true) return;
     const { path, isPacked } = store.findDigest(digest) ?? {};

@@ -78,7 +78,9 @@ export class ClusterNeeds {
         return summarizeUsers(await fetchSandboxes(nodeId, key), nodeId);
       } catch {
         silent.push(nodeId);
-        const announced = [...this.#announced.values()].filter((one) => one.node_id === nodeId);
+        const announced = [...this.#announced.values()].filter(
+          (sandbox) => sandbox.node_id === nodeId,
+        );
         return [...inventory.sandboxes(nodeId), ...announced];
       }
     });
@@ -142,14 +144,18 @@ export class ClusterNeeds {
   #mayHideContainers(nodeId: string, { project }: Volume): boolean {
     const { inventory, publishesNeeds } = this.#deps;
     if (publishesNeeds(nodeId)) return false;
-    return inventory.sandboxes(nodeId).some((one) => one.main && one.project === project);
+    return inventory
+      .sandboxes(nodeId)
+      .some((sandbox) => sandbox.main && sandbox.project === project);
   }
 
   /** After a partition two nodes may have volumes of one name. A sandbox means its own node's. */
   #select(volume: Volume, { needsByKey }: NeedsSurvey): VolumeNeed[] {
     const duplicates = this.#deps.inventory
       .findVolumes(volumeKey(volume))
-      .filter((one) => one.node_id !== volume.node_id && one.created_at !== volume.created_at);
+      .filter(
+        (other) => other.node_id !== volume.node_id && other.created_at !== volume.created_at,
+      );
     return (needsByKey.get(volumeKey(volume)) ?? [])
       .filter((need) => !duplicates.some(({ node_id }) => node_id === need.node_id))
       .sort((a, b) => (a.sandbox_id < b.sandbox_id ? -1 : 1));

@@ -47,7 +47,7 @@ export class VolumeCopies {
     const checkpoint = this.#getHooks?.().describe(volume);
     if (checkpoint === undefined) return volume;
     // Right after a move, the new node may still be listed as a holder.
-    const holders = checkpoint.holders.filter((one) => one !== volume.node_id);
+    const holders = checkpoint.holders.filter((holder) => holder !== volume.node_id);
     return { ...volume, checkpoint: { ...checkpoint, holders } };
   }
 }

@@ -53,16 +53,19 @@ export function withWriter<T>(
 ): Promise<T> {
   const writer = volumeUsers(sandboxes.listByVolume(key), key).find((user) => !user.read_only);
   const run = (): Promise<T> => {
-    const having = sandboxes.listByVolume(key).filter((one) => volumeUsers([one], key).length > 0);
+    const having = sandboxes
+      .listByVolume(key)
+      .filter((sandbox) => volumeUsers([sandbox], key).length > 0);
     // Also a sandbox that has got the volume during the wait for the lock.
-    const isNew = (one: SandboxInfo) =>
-      one.sandbox_id !== writer?.sandbox_id && volumeUsers([one], key)[0]?.read_only === false;
-    const starting = having.find((one) => one.status === "STARTING" || isNew(one));
+    const isNew = (sandbox: SandboxInfo) =>
+      sandbox.sandbox_id !== writer?.sandbox_id &&
+      volumeUsers([sandbox], key)[0]?.read_only === false;
+    const starting = having.find((sandbox) => sandbox.status === "STARTING" || isNew(sandbox));
     if (starting !== undefined) {
       const what = `sandbox ${starting.sandbox_id} is starting with the volume ${key}: try again`;
       throw new AppError("volume_busy", what);
     }
-    const awake = having.filter((one) => one.status === "RUNNING" && !one.asleep_since);
+    const awake = having.filter((sandbox) => sandbox.status === "RUNNING" && !sandbox.asleep_since);
     return work(volumeUsers(awake, key).find((user) => !user.read_only)?.sandbox_id);
   };
   return writer === undefined ? run() : sandboxes.handOver.lock(writer.sandbox_id, run);

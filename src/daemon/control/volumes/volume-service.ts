@@ -144,7 +144,9 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_busy", `volume ${key} is being ${activity}`);
       if (user.node_id !== self) needs.note(user);
     }
-    const wanted = volumes.list().filter((one) => key === undefined || volumeKey(one) === key);
+    const wanted = volumes
+      .list()
+      .filter((volume) => key === undefined || volumeKey(volume) === key);
     return Promise.all(wanted.map(describe));
   };
   /** The inventory stands in for nodes that do not respond. */
@@ -163,12 +165,12 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         unanswered.push({ node_id, reason: errorText(error) });
         return inventory
           .volumes(node_id)
-          .map((one) => volumes.copies.withCheckpoint(toUnreachableVolume(one)));
+          .map((volume) => volumes.copies.withCheckpoint(toUnreachableVolume(volume)));
       }
     });
     const all = withoutMoved((await Promise.all(lists)).flat(), volumeKey);
-    const items = all.filter((one) => key === undefined || volumeKey(one) === key);
-    const order = (one: VolumeInfo) => `${volumeKey(one)} ${one.node_id}`;
+    const items = all.filter((volume) => key === undefined || volumeKey(volume) === key);
+    const order = (volume: VolumeInfo) => `${volumeKey(volume)} ${volume.node_id}`;
     items.sort((a, b) => (order(a) < order(b) ? -1 : 1));
     return unanswered.length === 0 ? { items } : { items, unanswered };
   };
@@ -176,27 +178,29 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const withLost = (list: VolumeList, key?: string): VolumeList => {
     const isListed = (lost: VolumeInfo): boolean =>
       list.items.some(
-        (one) => volumeKey(one) === volumeKey(lost) && one.created_at === lost.created_at,
+        (volume) => volumeKey(volume) === volumeKey(lost) && volume.created_at === lost.created_at,
       );
-    const lost = volumes.copies.listLost(key).filter((one) => !isListed(one));
+    const lost = volumes.copies.listLost(key).filter((volume) => !isListed(volume));
     return {
       ...list,
-      items: [...list.items, ...lost.map((one) => volumes.copies.withCheckpoint(one))],
+      items: [...list.items, ...lost.map((volume) => volumes.copies.withCheckpoint(volume))],
     };
   };
   /** Asks the nodes that the inventory names, and the others only if those have no such volume. */
   const search = async (reference: string, user?: SandboxSummary): Promise<VolumeList> => {
     const { key, nodeId: named } = parseReference(reference);
-    const nodeIds = [self, ...deps.others()].filter((one) => named === undefined || one === named);
+    const nodeIds = [self, ...deps.others()].filter(
+      (nodeId) => named === undefined || nodeId === named,
+    );
     const likely = new Set([self, ...inventory.findVolumes(key).map(({ node_id }) => node_id)]);
     const first = await listOn(
-      nodeIds.filter((one) => likely.has(one)),
+      nodeIds.filter((nodeId) => likely.has(nodeId)),
       key,
       user,
     );
     if (first.items.length > 0) return first;
     const rest = await listOn(
-      nodeIds.filter((one) => !likely.has(one)),
+      nodeIds.filter((nodeId) => !likely.has(nodeId)),
       key,
       user,
     );
@@ -206,7 +210,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const { items, unanswered = [] } = await search(reference, user);
     if (items.length > 1) throw ambiguousError("volume", reference, items);
     if (items[0] !== undefined) return items[0];
-    const silent = unanswered.map((one) => one.node_id).join(", ");
+    const silent = unanswered.map((node) => node.node_id).join(", ");
     const hint = silent === "" ? "" : `; it may be on ${silent}, which did not respond`;
     throw new AppError("volume_not_found", `volume ${JSON.stringify(reference)} not found${hint}`);
   };

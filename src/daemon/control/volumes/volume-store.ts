@@ -144,8 +144,12 @@ export class Volumes {
       const created_at = timestampNow(clock);
       const prefix = snapshotImageName(name, "");
       const found: StoredSnapshot[] = [];
-      for (const one of snapshots.filter((image) => image.startsWith(prefix))) {
-        found.push({ name: one.slice(prefix.length), ...(await this.#measure(one)), created_at });
+      for (const snapshot of snapshots.filter((image) => image.startsWith(prefix))) {
+        found.push({
+          name: snapshot.slice(prefix.length),
+          ...(await this.#measure(snapshot)),
+          created_at,
+        });
       }
       const { size_bytes } = await this.#measure(name);
       this.#known.set(name, withSnapshots({ ...splitName(name), size_bytes, created_at }, found));
@@ -311,7 +315,7 @@ export class Volumes {
 
   async removeSnapshot(key: string, name: string): Promise<void> {
     const volume = this.require(key);
-    const others = (volume.snapshots ?? []).filter((one) => one.name !== name);
+    const others = (volume.snapshots ?? []).filter((snapshot) => snapshot.name !== name);
     await this.accept(withSnapshots(volume, others));
     await this.#removeFile(this.imagePath(snapshotImageName(key, name)));
   }
@@ -333,7 +337,7 @@ export class Volumes {
       await this.images.copy(this.imagePath(from), path);
       await this.images.grow(path, volume.size_bytes);
     } catch (error) {
-      if (this.list().some((one) => imageNames(one).includes(from))) throw error;
+      if (this.list().some((volume) => imageNames(volume).includes(from))) throw error;
       // A new volume does not hold its source, so that several can be made at once.
       this.#damage.delete(this.imagePath(from));
       const what = `the snapshot ${from} was deleted or moved while it was being copied`;

@@ -19,7 +19,7 @@ const HAVING: readonly string[] = ["STARTING", "RUNNING", "PAUSED"];
 export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, key: string): VolumeUser[] =>
   [...sandboxes].flatMap(({ sandbox_id, status, project, volumes = [] }) => {
     const mount = HAVING.includes(status)
-      ? volumes.find((one) => qualifiedName(project, one.name) === key)
+      ? volumes.find((volume) => qualifiedName(project, volume.name) === key)
       : undefined;
     return mount === undefined ? [] : [{ sandbox_id, read_only: mount.read_only === true }];
   });

@@ -120,12 +120,12 @@ export class Dispatcher {
       if (failed !== undefined) failing.push({ subject, first, failed });
     }
     if (maxFailures > 0) failing.sort((a, b) => b.failed.at_ms - a.failed.at_ms);
-    const failures = failing.slice(0, maxFailures).map((one): WebhookFailure => {
-      const { attempts, error, node_id, at_ms, pause_ms } = one.failed;
+    const failures = failing.slice(0, maxFailures).map((delivery): WebhookFailure => {
+      const { attempts, error, node_id, at_ms, pause_ms } = delivery.failed;
       return {
-        event_id: one.first.id,
-        type: one.first.type,
-        subject: one.subject,
+        event_id: delivery.first.id,
+        type: delivery.first.type,
+        subject: delivery.subject,
         state: "retrying",
         attempts,
         error,
@@ -200,9 +200,9 @@ export class Dispatcher {
   /** Returns the event with this node's claim, or undefined if another node was quicker. */
   async #claim(subject: string, event: QueuedEvent): Promise<QueuedEvent | undefined> {
     const claim = { id: this.#deps.random.uuid(), node_id: this.#deps.nodeId };
-    const { events } = await this.#change(subject, event, (one) => ({
-      ...one,
-      claims: { ...one.claims, [this.#id]: claim },
+    const { events } = await this.#change(subject, event, (event) => ({
+      ...event,
+      claims: { ...event.claims, [this.#id]: claim },
     }));
     return events.find(({ claims }) => claims[this.#id]?.id === claim.id);
   }
@@ -211,12 +211,12 @@ export class Dispatcher {
     const deps = this.#deps;
     const { error, retryAfterMs } = result;
     const attempts = (event.failed[this.#id]?.attempts ?? 0) + 1;
-    const write = (change: (one: QueuedEvent) => QueuedEvent) =>
+    const write = (change: (event: QueuedEvent) => QueuedEvent) =>
       untilWritten(deps, () => this.#change(subject, event, change));
     if (error === undefined || attempts >= webhook.attempts) {
       if (error === undefined) deps.history.delivered(webhook);
       else deps.history.dropped("attempts", { webhook, subject, event, attempts, error });
-      return write((one) => withoutWebhook(one, this.#id));
+      return write((event) => withoutWebhook(event, this.#id));
     }
     const fields = { webhook: webhook.name, event_id: event.id, subject, attempts, error };
     deps.log[attempts === 1 ? "warn" : "debug"]("a webhook did not accept an event", fields);
@@ -229,17 +229,17 @@ export class Dispatcher {
       at_ms: deps.clock.now(),
       pause_ms: retryPauseMs(attempts, byte / 255, retryAfterMs),
     };
-    return write((one) => {
-      const { [this.#id]: _claim, ...claims } = one.claims;
-      return { ...one, claims, failed: { ...one.failed, [this.#id]: failed } };
+    return write((event) => {
+      const { [this.#id]: _claim, ...claims } = event.claims;
+      return { ...event, claims, failed: { ...event.failed, [this.#id]: failed } };
     });
   }
 
   /** Changes the event, unless another node has taken it over. */
-  #change(subject: string, event: QueuedEvent, change: (one: QueuedEvent) => QueuedEvent) {
+  #change(subject: string, event: QueuedEvent, change: (event: QueuedEvent) => QueuedEvent) {
     return this.#deps.outboxes.update(subject, (outbox) =>
       this.#isNext(outbox, event)
-        ? mapEvents(outbox, (one) => (one.id === event.id ? change(one) : one))
+        ? mapEvents(outbox, (other) => (other.id === event.id ? change(other) : other))
         : outbox,
     );
   }

@@ -39,8 +39,8 @@ export function signedPost(webhook: Webhook, subject: string, event: Event, nowM
   const seconds = String(Math.floor(nowMs / 1_000));
   const { url, secret, former_secret: previous } = webhook;
   const isRotating = previous !== undefined && Date.parse(previous.until) > nowMs;
-  const signatures = (isRotating ? [secret, previous.secret] : [secret]).map((one) => {
-    const key = Buffer.from(one.slice(WEBHOOK_SECRET_PREFIX.length), "base64");
+  const signatures = (isRotating ? [secret, previous.secret] : [secret]).map((other) => {
+    const key = Buffer.from(other.slice(WEBHOOK_SECRET_PREFIX.length), "base64");
     return `v1,${createHmac("sha256", key).update(`${id}.${seconds}.${body}`).digest("base64")}`;
   });
   const headers = {

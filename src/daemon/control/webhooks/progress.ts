@@ -45,11 +45,11 @@ function sumProgress(
   some: readonly (WebhookProgress | undefined)[],
   failures: number,
 ): WebhookProgress {
-  const all = some.flatMap((one) => one ?? []);
+  const all = some.flatMap((progress) => progress ?? []);
   const count = (field: "pending" | "failing" | "dropped") =>
-    all.reduce((sum, one) => sum + one[field], 0);
+    all.reduce((sum, progress) => sum + progress[field], 0);
   const times = (field: "oldest_pending_at" | "last_delivered_at") =>
-    all.flatMap((one) => one[field] ?? []).sort();
+    all.flatMap((progress) => progress[field] ?? []).sort();
   return {
     pending: count("pending"),
     failing: count("failing"),
@@ -57,7 +57,7 @@ function sumProgress(
     oldest_pending_at: times("oldest_pending_at")[0],
     last_delivered_at: times("last_delivered_at").at(-1),
     failures: all
-      .flatMap((one) => one.failures)
+      .flatMap((progress) => progress.failures)
       .sort((a, b) => Date.parse(b.at) - Date.parse(a.at))
       .slice(0, failures),
   };
@@ -77,7 +77,7 @@ export function shareProgress(deps: ProgressDeps): CollectProgress {
   return async (webhooks, failures) => {
     const unanswered: WebhookList["unanswered"] = [];
     if (webhooks.length === 0) return { items: [], unanswered };
-    const ids = webhooks.map((one) => one.webhook_id);
+    const ids = webhooks.map((webhook) => webhook.webhook_id);
     const others = members.others().map(async (node_id) => {
       try {
         return (await client.call(node_id, "progress", { ids, failures })).items;

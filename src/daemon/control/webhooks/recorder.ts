@@ -65,7 +65,10 @@ export class Recorder {
   observe(subject: string, seen: Observation, isSilent = false): void {
     const { outboxes, clock } = this.#deps;
     const queued = this.#pending.get(subject) ?? [];
-    const expected = queued.reduce((at, one) => withKnown(at, one.seen), outboxes.get(subject));
+    const expected = queued.reduce(
+      (at, observation) => withKnown(at, observation.seen),
+      outboxes.get(subject),
+    );
     if (!isNews(expected, seen)) return;
     const timestamp = timestampNow(clock);
     const turnAt = clock.monotonic() + outboxes.turnMs(subject);
@@ -88,13 +91,15 @@ export class Recorder {
     else this.queue.add(subject);
   }
 
-  async #write(subject: string, one: PendingObservation): Promise<void> {
+  async #write(subject: string, observation: PendingObservation): Promise<void> {
     const { outboxes, history, webhooks } = this.#deps;
-    if (webhooks().length === 0 || !isNews(outboxes.get(subject), one.seen)) return;
+    if (webhooks().length === 0 || !isNews(outboxes.get(subject), observation.seen)) return;
     let drops: Drop[] = [];
     await outboxes.update(subject, (outbox) => {
       drops = [];
-      return one.isSilent ? withKnown(outbox, one.seen) : this.#add(subject, outbox, one, drops);
+      return observation.isSilent
+        ? withKnown(outbox, observation.seen)
+        : this.#add(subject, outbox, observation, drops);
     });
     for (const drop of drops) history.dropped("overflow", drop);
   }
@@ -110,7 +115,7 @@ export class Recorder {
     const next = withObserved(outbox, seen, (type, data) => {
       const event = { id: newEventId(random), type };
       const to: string[] = [];
-      for (const webhook of webhooks().filter((one) => receivesEvent(one, type, data))) {
+      for (const webhook of webhooks().filter((webhook) => receivesEvent(webhook, type, data))) {
         if (webhook.e2b !== undefined && !toLifecycleType(type, outbox.state)) continue;
         const error = "too many events wait for this webhook already";
         if (hasCapacity(webhook.webhook_id, eventProject(data))) to.push(webhook.webhook_id);
@@ -122,7 +127,7 @@ export class Recorder {
     // The oldest events are dropped, because only the webhooks that are furthest behind still wait
     // for them.
     for (const event of next.events.slice(0, -MAX_PER_SUBJECT)) {
-      for (const webhook of webhooks().filter((one) => event.to.includes(one.webhook_id))) {
+      for (const webhook of webhooks().filter((webhook) => event.to.includes(webhook.webhook_id))) {
         const attempts = event.failed[webhook.webhook_id]?.attempts ?? 0;
         const error = `${MAX_PER_SUBJECT} later events of its subject wait`;
         drops.push({ webhook, subject, event, attempts, error });

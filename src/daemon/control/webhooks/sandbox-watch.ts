@@ -51,7 +51,7 @@ export class SandboxWatch {
     const { outboxes, recorder } = this.#channel;
     const [since] = webhooks()
       .filter(wantsSandboxes)
-      .map((one) => one.sandboxes_since ?? one.created_at)
+      .map((webhook) => webhook.sandboxes_since ?? webhook.created_at)
       .sort();
     const wasWatching = this.#isWatching;
     this.#isWatching = since !== undefined;

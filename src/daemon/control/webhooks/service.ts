@@ -71,7 +71,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
   const find = async (name: string): Promise<Webhook> => {
     if (!tokenNameSchema.safeParse(splitName(name).name).success) throw notFound(name);
     const found =
-      webhooks().find((one) => one.name === name) ??
+      webhooks().find((webhook) => webhook.name === name) ??
       // Another node may have created it a moment ago.
       (await records.read("webhook", name));
     if (found === undefined) throw notFound(name);
@@ -84,10 +84,11 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
   return {
     list: (project) =>
       progress(
-        webhooks().filter((one) => maySee({ project }, one)),
+        webhooks().filter((webhook) => maySee({ project }, webhook)),
         1,
       ),
-    listE2b: () => webhooks().flatMap((one) => (one.e2b ? [{ ...one, e2b: one.e2b }] : [])),
+    listE2b: () =>
+      webhooks().flatMap((webhook) => (webhook.e2b ? [{ ...webhook, e2b: webhook.e2b }] : [])),
     async info(name) {
       const { items, unanswered } = await progress(
         [await find(name)],
@@ -103,7 +104,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       const project = context.caller?.project;
       const name = qualifiedName(project, request.name);
       deps.assertMayCall({ project }, url);
-      const count = webhooks().filter((one) => one.project === project).length;
+      const count = webhooks().filter((webhook) => webhook.project === project).length;
       if (count >= WEBHOOK_LIMITS.webhooks) {
         const text = `there are ${count} webhooks, which is the limit: remove one`;
         throw new AppError("invalid_request", text);

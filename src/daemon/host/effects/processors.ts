@@ -8,7 +8,7 @@ async function readTicks(): Promise<{ all: number; idle: number } | undefined> {
   const ticks = /^cpu +(.*)/.exec(stat)?.[1]?.split(" ").slice(0, 8).map(Number);
   if (ticks === undefined) return undefined;
   const [, , , idle = 0, waiting = 0] = ticks;
-  return { all: ticks.reduce((sum, one) => sum + one, 0), idle: idle + waiting };
+  return { all: ticks.reduce((sum, tick) => sum + tick, 0), idle: idle + waiting };
 }
 
 /**

@@ -77,7 +77,7 @@ export class Brake {
     const limits = this.#deps.readLimits();
     this.#pressure = Math.max(
       0,
-      ...limits.map((one) => findMemoryPressure(one.bytes, one.freeBytes)),
+      ...limits.map((limit) => findMemoryPressure(limit.bytes, limit.freeBytes)),
     );
     const [tightest] = limits
       .map(({ bytes, freeBytes }) => ({
@@ -144,7 +144,7 @@ export class Brake {
   }
 
   kill(pid: number): void {
-    if (this.#deps.processes.list().some((one) => one.pid === pid))
+    if (this.#deps.processes.list().some((vmProcess) => vmProcess.pid === pid))
       this.#deps.processes.signal(pid, "SIGKILL");
   }
 

@@ -45,7 +45,9 @@ export class VmProcesses {
   list(): VmProcess[] {
     const now = this.#clock.monotonic();
     const before = now - this.#listedAt > YOUNG_MS ? undefined : this.#known;
-    const folders = this.#search.folders.map((one) => attempt(() => realpathSync(one)) ?? one);
+    const folders = this.#search.folders.map(
+      (folder) => attempt(() => realpathSync(folder)) ?? folder,
+    );
     const found: VmProcess[] = [];
     this.#known = new Map();
     this.#listedAt = now;

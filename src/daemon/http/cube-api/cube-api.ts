@@ -49,7 +49,9 @@ const health: E2bRoute = {
     const caller = c.get("caller");
     // The route needs no token, but the number is not for everybody.
     const all = caller.role === undefined ? [] : services.sandboxes.listLocal();
-    const running = all.filter((one) => one.status === "RUNNING" && mayWorkIn(caller, one));
+    const running = all.filter(
+      (sandbox) => sandbox.status === "RUNNING" && mayWorkIn(caller, sandbox),
+    );
     return json({ status: "ok", sandboxes: running.length });
   },
 };

@@ -64,8 +64,8 @@ export const each =
   (convert: Convert): Convert =>
   (value, pointer, ignored) =>
     Array.isArray(value)
-      ? value.map((one, index) =>
-          one === null ? null : convert(one, `${pointer}/${index}`, ignored),
+      ? value.map((item, index) =>
+          item === null ? null : convert(item, `${pointer}/${index}`, ignored),
         )
       : value;
 

@@ -49,7 +49,9 @@ export function requestView(request: SandboxRequest) {
       ...more,
       ...(empty_dir === undefined ? {} : { volume_source: { empty_dir } }),
     })),
-    containers: containers.flatMap((one) => (one === null ? [] : [containerView(one)])),
+    containers: containers.flatMap((container) =>
+      container === null ? [] : [containerView(container)],
+    ),
     ...(network === undefined ? {} : { cube_network_config: networkView(network) }),
   };
 }

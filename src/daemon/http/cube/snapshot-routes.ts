@@ -104,7 +104,7 @@ const list: CubeRoute = {
     const filter = Object.fromEntries(given.filter(([, value]) => value !== undefined));
     const status = filter["status"]?.toUpperCase();
     // No snapshot has a status that only CubeSandbox knows.
-    const isKnown = status === undefined || TEMPLATE_STATUSES.some((one) => one === status);
+    const isKnown = status === undefined || TEMPLATE_STATUSES.some((other) => other === status);
     const page = isKnown ? services.snapshots.list({ ...filter, ...readLimit(c) }) : { items: [] };
     return envelopeResponse(c, {
       data: page.items.map(snapshotView),

@@ -36,7 +36,7 @@ const create: CubeRoute = {
 /** Lists all templates, snapshots and running builds; the last changed ones first. */
 async function listAll(services: Services, c: AppContext): Promise<Response> {
   const pages = readPages((request) => services.templates.list(request));
-  const all = await collect(pages, (one) => ({ at: one.updated_at, shown: summaryView(one) }));
+  const all = await collect(pages, (page) => ({ at: page.updated_at, shown: summaryView(page) }));
   all.sort((a, b) => (a.at < b.at ? 1 : -1));
   return wholeList(
     slices(all, LIMITS.pageMax),

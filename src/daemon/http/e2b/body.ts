@@ -39,7 +39,7 @@ export function rejectUnknownFields(
 /** Clients send null for what is not given. */
 const withoutNull = (value: unknown): unknown =>
   typeof value === "object" && value !== null && !Array.isArray(value)
-    ? Object.fromEntries(Object.entries(value).filter(([, one]) => one !== null))
+    ? Object.fromEntries(Object.entries(value).filter(([, field]) => field !== null))
     : value;
 
 /** @throws AppError invalid_request, also for fields that the schema does not have */

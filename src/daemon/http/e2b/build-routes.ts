@@ -72,8 +72,8 @@ function readNames(services: Services, body: z.infer<typeof reserveSchema>) {
     tags.includes(DEFAULT_TAG) || findExisting(services, toBareTagName(bare)) === undefined;
   const isDisplayed = isDefault && nameSchema.safeParse(bare).success;
   const others = tags
-    .filter((one) => one !== DEFAULT_TAG)
-    .map((one) => toTagName({ name, tag: one }));
+    .filter((tag) => tag !== DEFAULT_TAG)
+    .map((tag) => toTagName({ name, tag: tag }));
   if (isDefault && !isDisplayed) others.push(toBareTagName(bare));
   const stored = {
     labels: { [NAME_LABEL]: bare },
@@ -193,7 +193,7 @@ async function failureReason(
   if (user === undefined) return reason;
   const { items } = await services.jobs.log(job_id, { limit: LIMITS.jobLogLines });
   const run = `${prefix}RUN `;
-  const line = items.findLast((one) => one.message.startsWith(run))?.message;
+  const line = items.findLast((line) => line.message.startsWith(run))?.message;
   if (line === undefined) return reason;
   const command = withoutLoginShell(line).slice(run.length);
   // Programs compare E2B's words.

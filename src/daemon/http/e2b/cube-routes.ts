@@ -164,7 +164,7 @@ const rollback: E2bRoute = {
     const id = param(c);
     // Other sandboxes may have snapshots with the same name.
     const named = snapshotsNamed(services, snapshotID);
-    const own = named.find((one) => one.origin_sandbox_id === id) ?? named[0];
+    const own = named.find((snapshot) => snapshot.origin_sandbox_id === id) ?? named[0];
     const request = { snapshot_id: own?.snapshot_id ?? snapshotID };
     const done = await services.snapshots.rollback(id, request, callContext(c));
     const { sandbox_id, snapshot_id, operation_id, status } = done;

@@ -41,7 +41,10 @@ export const cubeTemplate = (template: TemplateInfo) => ({
 export function cubeDetail(services: Services, template: TemplateInfo) {
   const view = {
     ...cubeTemplate(template),
-    replicas: template.replicas.map((one) => ({ ...one, status: toReadiness(one.status) })),
+    replicas: template.replicas.map((replica) => ({
+      ...replica,
+      status: toReadiness(replica.status),
+    })),
   };
   let request: SandboxRequest;
   try {
@@ -60,12 +63,12 @@ export function cubeDetail(services: Services, template: TemplateInfo) {
   };
 }
 
-export const cubeSnapshot = (one: SnapshotInfo) => ({
-  status: one.status,
+export const cubeSnapshot = (snapshot: SnapshotInfo) => ({
+  status: snapshot.status,
   ...known({
-    originSandboxID: one.origin_sandbox_id,
-    createdAt: one.created_at,
-    updatedAt: one.updated_at,
+    originSandboxID: snapshot.origin_sandbox_id,
+    createdAt: snapshot.created_at,
+    updatedAt: snapshot.updated_at,
   }),
 });
 

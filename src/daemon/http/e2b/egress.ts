@@ -106,7 +106,7 @@ function fromCubeRules(rules: readonly z.infer<typeof cubeRuleSchema>[]): HttpRu
           host,
           scheme,
           path,
-          methods: method?.length ? method.map((one) => one.toUpperCase()) : undefined,
+          methods: method?.length ? method.map((method) => method.toUpperCase()) : undefined,
           ...(inject.length > 0 && {
             headers: allow
               ? Object.fromEntries(

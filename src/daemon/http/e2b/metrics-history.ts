@@ -58,10 +58,11 @@ export class MetricsHistory {
   /** Oldest first. Measures now if there is no point yet. @throws AppError sandbox_not_found */
   async points(sandboxId: string): Promise<readonly SandboxStats[]> {
     this.follow(sandboxId);
-    const one = this.#followed.get(sandboxId) ?? { points: [], at: 0 };
-    one.isRequested = true;
-    if (one.points.length === 0) await (one.measuring ?? this.#measure(sandboxId, one));
-    return one.points;
+    const followed = this.#followed.get(sandboxId) ?? { points: [], at: 0 };
+    followed.isRequested = true;
+    if (followed.points.length === 0)
+      await (followed.measuring ?? this.#measure(sandboxId, followed));
+    return followed.points;
   }
 
   #next(): void {
@@ -78,13 +79,13 @@ export class MetricsHistory {
     const oldestFirst = [...this.#followed]
       .filter(([, { at }]) => now - at >= APART_MS)
       .sort(([, a], [, b]) => a.at - b.at);
-    const requested = oldestFirst.filter(([, one]) => one.isRequested === true);
+    const requested = oldestFirst.filter(([, followed]) => followed.isRequested === true);
     const mayAddUnrequested = now - this.#unrequestedAt >= UNREQUESTED_MS;
     const unrequested = oldestFirst.find(
-      ([, one]) => mayAddUnrequested && one.isRequested !== true,
+      ([, followed]) => mayAddUnrequested && followed.isRequested !== true,
     );
     if (requested.length === 0 && unrequested === undefined) return;
-    const sandboxes = new Map(listSandboxes().map((one) => [one.sandbox_id, one]));
+    const sandboxes = new Map(listSandboxes().map((sandbox) => [sandbox.sandbox_id, sandbox]));
     // Sandboxes may be deleted faster than they get their turns.
     for (const id of this.#followed.keys()) if (!sandboxes.has(id)) this.#forget(id);
     for (const [id] of requested) {
@@ -97,10 +98,10 @@ export class MetricsHistory {
     }
     await Promise.all(
       due.map(async (id) => {
-        const one = this.#followed.get(id);
-        if (one === undefined) return;
-        if (sandboxes.get(id)?.status !== "RUNNING") return void (one.at = now);
-        await this.#measure(id, one).catch((error: unknown) => {
+        const followed = this.#followed.get(id);
+        if (followed === undefined) return;
+        if (sandboxes.get(id)?.status !== "RUNNING") return void (followed.at = now);
+        await this.#measure(id, followed).catch((error: unknown) => {
           if (isAppError(error, "sandbox_not_found")) this.#forget(id);
         });
       }),
@@ -123,10 +124,12 @@ export class MetricsHistory {
     this.#waiting.delete(sandboxId);
   }
 
-  #measure(sandboxId: string, one: Followed): Promise<void> {
-    one.at = this.#deps.clock.monotonic();
-    one.measuring = this.#add(sandboxId, one).finally(() => (one.measuring = undefined));
-    return one.measuring;
+  #measure(sandboxId: string, followed: Followed): Promise<void> {
+    followed.at = this.#deps.clock.monotonic();
+    followed.measuring = this.#add(sandboxId, followed).finally(
+      () => (followed.measuring = undefined),
+    );
+    return followed.measuring;
   }
 
   async #add(sandboxId: string, { points }: Followed): Promise<void> {

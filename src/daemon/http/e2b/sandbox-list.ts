@@ -83,7 +83,7 @@ export async function listSandboxes(
   do {
     const from = next === undefined ? {} : { next_token: next };
     const page = await deps.services.sandboxes.list({ ...filter, ...from });
-    items.push(...page.items.filter((one) => mayWorkIn(caller, one)));
+    items.push(...page.items.filter((sandbox) => mayWorkIn(caller, sandbox)));
     next = page.next_token;
   } while ((isWhole || items.length === 0) && next !== undefined);
   return { items, next };

@@ -10,7 +10,7 @@ import { type E2bRoute, pageHeaders } from "./route.ts";
 const PAGE_SIZE = 100;
 const { name, value, labels: metadata } = createSecretSchema.shape;
 const all = { path: "/secrets", target: "local", ownership: "none" } as const;
-const one = { ...all, path: "/secrets/{name}" } as const;
+const route = { ...all, path: "/secrets/{name}" } as const;
 
 const secretView = (secret: SecretInfo) => ({
   secretID: secret.secret_id,
@@ -57,7 +57,7 @@ export const secretRoutes: readonly E2bRoute[] = [
   {
     method: "get",
     role: "read",
-    ...one,
+    ...route,
     handle: async ({ services }, c) =>
       json(secretView(await services.secrets.get(param(c, "name")))),
   },
@@ -65,7 +65,7 @@ export const secretRoutes: readonly E2bRoute[] = [
     method: "post",
     role: "write",
     replayable: false,
-    ...one,
+    ...route,
     async handle({ services }, c) {
       const body = await readE2bBody(c, z.object({ value, metadata }));
       return json(
@@ -81,7 +81,7 @@ export const secretRoutes: readonly E2bRoute[] = [
   {
     method: "delete",
     role: "write",
-    ...one,
+    ...route,
     async handle({ services }, c) {
       await services.secrets.delete(param(c, "name"));
       return new Response(null, { status: 204 });

@@ -190,7 +190,7 @@ const exists = read("/exists", (tags, _services, c) => {
 const assignments = read("/{tag}/assignments", (tags, services, c) => {
   const all = listAssignments(services, tags.get(param(c, "tag").toLowerCase()));
   const request = { cursor: c.req.query("cursor"), limit: readLimit(c, "limit", 50) };
-  const { page, nextCursor } = pageAfter(all, (one) => one.assignmentId, request);
+  const { page, nextCursor } = pageAfter(all, (assignment) => assignment.assignmentId, request);
   return { data: page, nextCursor };
 });
 
@@ -212,7 +212,7 @@ const groups = read("/groups", (tags, services, c) => {
     field === "name" ? tag : `${latest?.assignedAt ?? ""} ${tag}`;
   all.sort((a, b) => (sortKey(a) < sortKey(b) === (order === "asc") ? -1 : 1));
   const request = { cursor: c.req.query("tagsCursor"), limit: readLimit(c, "tagsLimit", 25) };
-  const { page, nextCursor } = pageAfter(all, (one) => one.tag, request);
+  const { page, nextCursor } = pageAfter(all, (assignment) => assignment.tag, request);
   return { tags: page, nextCursor };
 });
 

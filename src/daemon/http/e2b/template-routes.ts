@@ -66,13 +66,13 @@ const listSnapshots: E2bRoute = {
   target: "local",
   ownership: "none",
   handle({ services }, c) {
-    const show = (one: SnapshotInfo) => snapshotView(one, isE2bClient(c));
+    const show = (snapshot: SnapshotInfo) => snapshotView(snapshot, isE2bClient(c));
     const sandbox = c.req.query("sandboxID");
     const ofSandbox = sandbox ? { sandbox_id: sandbox } : {};
     const name = c.req.query("name");
     if (name) {
       const named = snapshotsNamed(services, name);
-      const fits = named.filter((one) => !sandbox || one.origin_sandbox_id === sandbox);
+      const fits = named.filter((snapshot) => !sandbox || snapshot.origin_sandbox_id === sandbox);
       return json(fits.map(show));
     }
     const page = services.snapshots.list({ ...ofSandbox, ...readPage(c, MAX_SNAPSHOTS) });
@@ -87,7 +87,7 @@ const listTemplates: E2bRoute = {
   target: "local",
   ownership: "none",
   handle({ services }, c) {
-    const show = (one: TemplateInfo) => templateView(services, one, ENVD_VERSION);
+    const show = (template: TemplateInfo) => templateView(services, template, ENVD_VERSION);
     if (apiVersion(c) > 1) {
       const page = services.templates.list({ kind: "template", ...readPage(c) });
       return json(page.items.map(show), 200, pageHeaders(page.next_token));
@@ -228,10 +228,12 @@ const listDefaults: E2bRoute = {
       const page = services.templates.list({ kind: "template", ...request });
       return {
         ...page,
-        items: page.items.filter((one) => one.project === undefined && isShared(one)),
+        items: page.items.filter(
+          (template) => template.project === undefined && isShared(template),
+        ),
       };
     });
-    return wholeList(pages, (one) => templateView(services, one, ENVD_VERSION));
+    return wholeList(pages, (page) => templateView(services, page, ENVD_VERSION));
   },
 };
 

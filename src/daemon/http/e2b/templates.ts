@@ -40,15 +40,15 @@ export function snapshotsNamed(services: SnapshotLists, text: string): readonly 
  * E2B's clients get the qualified name as the id, as from E2B. Others get the id, which alone
  * distinguishes snapshots with the same name.
  */
-export function snapshotView(one: SnapshotInfo, isForE2b: boolean) {
-  const { snapshot_id, display_name } = one;
+export function snapshotView(snapshot: SnapshotInfo, isForE2b: boolean) {
+  const { snapshot_id, display_name } = snapshot;
   const named = display_name !== "";
   return isForE2b
     ? {
         snapshotID: named ? qualified(display_name) : snapshot_id,
         names: named ? [qualified(display_name)] : [],
       }
-    : { snapshotID: snapshot_id, names: [display_name || snapshot_id], ...cubeSnapshot(one) };
+    : { snapshotID: snapshot_id, names: [display_name || snapshot_id], ...cubeSnapshot(snapshot) };
 }
 
 function findSnapshot(services: Services, text: string): TemplateInfo | undefined {

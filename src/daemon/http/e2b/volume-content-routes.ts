@@ -145,8 +145,8 @@ export const volumeContentRoutes: readonly E2bRoute[] = [
   contentRoute("get", "dir", async ({ guest, root, path, depth }) =>
     json(
       (await guest.folders.list(path, { depth: depth || 1 }))
-        .map((one) => entryView(root, one))
-        .filter((one) => one.path !== "/lost+found"),
+        .map((folder) => entryView(root, folder))
+        .filter((entry) => entry.path !== "/lost+found"),
     ),
   ),
   contentRoute(

@@ -67,7 +67,8 @@ export class KnownProcesses {
         ? wanted.tag != null && note.tag === wanted.tag
         : process.pid === wanted.pid;
     const found =
-      all.find((one) => one.end === undefined && isIt(one)) ?? (ended ? all.find(isIt) : undefined);
+      all.find((knownProcess) => knownProcess.end === undefined && isIt(knownProcess)) ??
+      (ended ? all.find(isIt) : undefined);
     if (found !== undefined) return found;
     const name = wanted.pid == null ? `tag ${wanted.tag ?? ""}` : `pid ${wanted.pid}`;
     throw new RpcError("not_found", `process with ${name} not found`);

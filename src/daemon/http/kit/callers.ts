@@ -147,9 +147,9 @@ export function createTokenCheck(
   /** Reads the list at each request, because it changes with its file. */
   const findConfigured = (hash: Buffer): Caller | undefined => {
     let name: string | undefined;
-    for (const one of auth.tokens) {
-      const known = Buffer.from(one.sha256, "hex");
-      if (known.length === hash.length && timingSafeEqual(known, hash)) name ??= one.name;
+    for (const token of auth.tokens) {
+      const known = Buffer.from(token.sha256, "hex");
+      if (known.length === hash.length && timingSafeEqual(known, hash)) name ??= token.name;
     }
     return name === undefined ? undefined : { actor: `token:${name}`, role: "admin" };
   };

@@ -68,7 +68,7 @@ export function createEventStreams(options: { clock: Clock; limit?: number }): E
     open(c, start) {
       if (stop.signal.aborted) throw new AppError("daemon_draining");
       const caller = callerKey(c.get("caller"));
-      if ([...closers.values()].filter((one) => one === caller).length >= limit) {
+      if ([...closers.values()].filter((closer) => closer === caller).length >= limit) {
         const message = `${c.get("actor")} has ${limit} event streams open already`;
         throw new AppError("too_many_requests", message, { meta: { limit } });
       }

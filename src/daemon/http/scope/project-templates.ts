@@ -74,11 +74,11 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     list({ order: given, ...filter } = {}) {
       const order: typeof given = given && {
         ...given,
-        getValue: (one) => given.getValue(templateSeenBy(project, one)),
+        getValue: (template) => given.getValue(templateSeenBy(project, template)),
       };
       // As a filter, another project's name selects only what that project shares.
       const page = templates.list({ ...filter, order, visible_to: project });
-      return { ...page, items: page.items.map((one) => templateSeenBy(project, one)) };
+      return { ...page, items: page.items.map((template) => templateSeenBy(project, template)) };
     },
     get: (id) => scope.template(id),
     storedRequest: (id) => templates.storedRequest(templateId(id)),

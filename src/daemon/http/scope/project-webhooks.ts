@@ -3,9 +3,9 @@ import { ownReference, splitName, type WebhookService } from "../../../domain/in
 
 export function projectWebhooks(webhooks: WebhookService, project: string): WebhookService {
   const own = (name: string): string => ownReference(project, name);
-  const bare = <T extends { name: string }>(one: T): T => ({
-    ...one,
-    name: splitName(one.name).name,
+  const bare = <T extends { name: string }>(webhook: T): T => ({
+    ...webhook,
+    name: splitName(webhook.name).name,
   });
   return {
     async list() {
@@ -15,7 +15,7 @@ export function projectWebhooks(webhooks: WebhookService, project: string): Webh
     listE2b: () =>
       webhooks
         .listE2b()
-        .filter((one) => one.project === project)
+        .filter((webhook) => webhook.project === project)
         .map(bare),
     info: async (name) => bare(await webhooks.info(own(name))),
     create: async (request, context) => bare(await webhooks.create(request, context)),

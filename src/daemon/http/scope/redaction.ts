@@ -31,9 +31,12 @@ export function withoutValues(
       return "";
     }
   };
-  const event = (one: ChangeEvent): ChangeEvent => {
-    const isOfJob = one.type.startsWith("job");
-    return { ...one, data: hide(one.data, isOfJob ? templateOfJob(one.subject) : one.subject) };
+  const event = (event: ChangeEvent): ChangeEvent => {
+    const isOfJob = event.type.startsWith("job");
+    return {
+      ...event,
+      data: hide(event.data, isOfJob ? templateOfJob(event.subject) : event.subject),
+    };
   };
   const { templates, jobs, artifacts, bundles, cluster, events } = services;
   const special: { [Noun in keyof Services]?: Partial<Services[Noun]> } = {
@@ -42,7 +45,7 @@ export function withoutValues(
         const rendered = templates.renderRequest(id, request);
         return showsValues?.(id) === true
           ? rendered
-          : hideRendered((one) => hide(one, id), rendered);
+          : hideRendered((item) => hide(item, id), rendered);
       },
       givenValues: () => [],
       resolve(request) {
@@ -64,10 +67,11 @@ export function withoutValues(
     bundles: { export: (...input) => bundles.export(...input) },
     cluster: {
       // Another node's message may contain a whole template.
-      refusedMessages: () => cluster.refusedMessages().map((one) => ({ ...one, content: "" })),
+      refusedMessages: () =>
+        cluster.refusedMessages().map((message) => ({ ...message, content: "" })),
     },
     events: {
-      subscribe: (listener) => events.subscribe((one) => listener(event(one))),
+      subscribe: (listener) => events.subscribe((raw) => listener(event(raw))),
       since: (id, project) => events.since(id, project)?.map(event),
     },
   };
@@ -113,14 +117,18 @@ function hideMerged(hide: Hide, merged: SandboxRequest, sent: SandboxRequest): S
     annotations: { ...redacted.annotations, ...sent.annotations },
     ...(redacted.containers === undefined
       ? {}
-      : { containers: redacted.containers.map((one, index) => sent.containers?.[index] ?? one) }),
+      : {
+          containers: redacted.containers.map(
+            (container, index) => sent.containers?.[index] ?? container,
+          ),
+        }),
   };
 }
 
 function hideRendered(hide: Hide, rendered: RenderedRequest): RenderedRequest {
   const { api_request, merged_request, host_request } = rendered;
   const merged = hideMerged(hide, merged_request, api_request);
-  const envs = merged.containers?.find((one) => one !== null)?.envs ?? [];
+  const envs = merged.containers?.find((container) => container !== null)?.envs ?? [];
   return {
     ...hide(rendered),
     api_request,

@@ -38,14 +38,14 @@ const folder = route(
       throw new AppError("wrong_status", `sandbox ${sandbox_id} is ${status}`);
     const { guest: options } = guests.readConfig(sandbox_id);
     const folders = options?.folders ?? [];
-    const wanted = folders.find((one) => one.path === path);
+    const wanted = folders.find((folder) => folder.path === path);
     if (wanted === undefined)
       throw new AppError(
         "not_found",
         `sandbox ${sandbox_id} was not started with a client's folder at ${path}`,
       );
     const { links } = await guests.access(sandbox_id, { resumes: false });
-    await links.awaitFolders(folders.filter((one) => isBelow(path, one.path)));
+    await links.awaitFolders(folders.filter((folder) => isBelow(path, folder.path)));
     const inner = listInnerPaths(sandbox, options, path);
     const mount = { ...wanted, checks_permissions: options?.container !== undefined };
     const response = relayFolder(c, (onRequest) => links.attachFolder(mount, inner, onRequest));

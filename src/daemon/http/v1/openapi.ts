@@ -12,9 +12,9 @@ const isText = (type: string): boolean => type.startsWith("text/");
 function describeResponse(spec: ResponseSpec) {
   const type = spec.contentType ?? (spec.schema === undefined ? undefined : "application/json");
   const types = type === undefined ? [] : [type, ...(spec.orTypes ?? [])];
-  const bodies = types.map((one) => [
-    one,
-    { schema: one === "text/csv" ? text : (spec.schema ?? (isText(one) ? text : bytes)) },
+  const bodies = types.map((type) => [
+    type,
+    { schema: type === "text/csv" ? text : (spec.schema ?? (isText(type) ? text : bytes)) },
   ]);
   const content = Object.fromEntries(bodies) as Record<string, { schema: z.ZodType }>;
   const headers = Object.fromEntries(

@@ -29,7 +29,7 @@ export function readConfigAndState(deps: RouteDeps, c: AppContext) {
   return { ...config, sandbox: deps.services.sandboxes.get(param(c)) };
 }
 
-const one = route(
+const singleRoute = route(
   {
     method: "get",
     path: "/v1/sandboxes/{id}/config",
@@ -91,4 +91,4 @@ const many = route(
   },
 );
 
-export const sandboxConfigRoutes: readonly Route[] = [one, many];
+export const sandboxConfigRoutes: readonly Route[] = [singleRoute, many];

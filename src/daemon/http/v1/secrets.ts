@@ -12,7 +12,7 @@ import { callContext } from "./templates.ts";
 
 const Secret = named("Secret", secretSchema);
 const local = { target: "local", ownership: "none", tag: "secrets" } as const;
-const one = { path: "/v1/secrets/{name}", ...local } as const;
+const singleRoute = { path: "/v1/secrets/{name}", ...local } as const;
 const found = { description: "the secret, without its value", schema: Secret };
 
 const create = route(
@@ -47,7 +47,7 @@ const list = route(
 );
 
 const info = route(
-  { method: "get", role: "read", ...one, summary: "One secret", responses: { 200: found } },
+  { method: "get", role: "read", ...singleRoute, summary: "One secret", responses: { 200: found } },
   async ({ services }, c) => json(await services.secrets.get(param(c, "name"))),
 );
 
@@ -73,7 +73,7 @@ const update = route(
     method: "put",
     replayable: false,
     role: "write",
-    ...one,
+    ...singleRoute,
     summary: "Set a new value, hosts or rules, which running sandboxes use within seconds",
     body: named("UpdateSecretRequest", updateSecretSchema),
     responses: { 200: found },
@@ -85,7 +85,7 @@ const remove = route(
   {
     method: "delete",
     role: "write",
-    ...one,
+    ...singleRoute,
     summary: "Delete a secret, also for the sandboxes that use it",
     responses: { 204: { description: "deleted" } },
   },

@@ -15,7 +15,7 @@ import {
 import { callContext } from "./templates.ts";
 
 const tag = "tags";
-const one = (description: string) => ({ 200: { description, schema: Tag } });
+const toResponses = (description: string) => ({ 200: { description, schema: Tag } });
 
 const list = route(
   {
@@ -41,7 +41,7 @@ const info = route(
     ownership: "none",
     summary: "One tag, with its current and previous templates",
     tag,
-    responses: one("the tag"),
+    responses: toResponses("the tag"),
   },
   ({ services }, c) => json(services.tags.get(param(c, "name"))),
 );
@@ -58,7 +58,7 @@ const promote = route(
       "expected template",
     tag,
     body: PromoteTag,
-    responses: one("the tag's new state"),
+    responses: toResponses("the tag's new state"),
   },
   async ({ services }, c, { body }) =>
     json(await services.tags.promote(param(c, "name"), body, callContext(c))),
@@ -74,7 +74,7 @@ const rollback = route(
     summary: "Move a tag back to its previous template",
     tag,
     body: RollbackTag,
-    responses: one("the tag's new state"),
+    responses: toResponses("the tag's new state"),
   },
   async ({ services }, c, { body }) =>
     json(await services.tags.rollback(param(c, "name"), body, callContext(c))),

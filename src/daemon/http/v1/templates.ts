@@ -110,8 +110,8 @@ const create = route(
   async ({ services }, c, { body }) => {
     // The request stops waiting when its caller disconnects. The job continues.
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const one = await services.templates.create(body, context);
-    return json(one, 201, { location: `/v1/templates/${one.template_id}` });
+    const template = await services.templates.create(body, context);
+    return json(template, 201, { location: `/v1/templates/${template.template_id}` });
   },
 );
 

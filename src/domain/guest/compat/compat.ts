@@ -75,7 +75,7 @@ function selectMachine(
 ): PublishedVersions | undefined {
   const machine = saved.versions_extra?.["machine"];
   const other = host?.guest_support?.other_machines?.find(
-    (one) => one.versions_extra["machine"] === machine,
+    (other) => other.versions_extra["machine"] === machine,
   );
   return other === undefined ? host : { ...host, ...other };
 }

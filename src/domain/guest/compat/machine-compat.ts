@@ -76,12 +76,13 @@ export const toMachineKey = (extra: Extra = {}): string =>
           extra["cpu_features"],
           extra["cpu_address_bits"],
           ...[extra[SUBNET_VERSION]].filter(
-            (one) => one !== undefined && one !== DEFAULT_GUEST_SUBNET,
+            (subnet) => subnet !== undefined && subnet !== DEFAULT_GUEST_SUBNET,
           ),
         ]
       : extra,
   );
 
 /** Versions without features pass, because compat demands that those are equal. */
-export const isSameMachine = (one: Extra = {}, other: Extra = {}): boolean =>
-  !("cpu_features" in one && "cpu_features" in other) || toMachineKey(one) === toMachineKey(other);
+export const isSameMachine = (extra: Extra = {}, other: Extra = {}): boolean =>
+  !("cpu_features" in extra && "cpu_features" in other) ||
+  toMachineKey(extra) === toMachineKey(other);

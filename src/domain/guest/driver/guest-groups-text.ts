@@ -7,7 +7,7 @@ export function guestGroupTexts({ guests }: Pick<ClusterView, "guests">): string
     const subject = `a guest of ${nodes.join(", ")}`;
     if (refused_by.length === 0) return `${subject} can continue on every node that runs guests`;
     return refused_by.map(
-      (one) => `${subject} cannot continue on ${one.nodes.join(", ")}: ${one.reason}`,
+      (group) => `${subject} cannot continue on ${group.nodes.join(", ")}: ${group.reason}`,
     );
   });
   return best === undefined ? texts : [...texts, `best guest_cpu that all have: ${best}`];

@@ -73,10 +73,10 @@ function assertFewEnough<Rule extends HttpRule>(rules: Rule[]): Rule[] {
 /** A denial always takes effect. An allowance lifts only a rule to which it is an exception. */
 function addRule(before: readonly HttpRule[], rule: HttpRule, pointer: string): HttpRule[] {
   const text = formatHttpRule(rule);
-  const rules = before.filter((one) => formatHttpRule(one) !== text);
+  const rules = before.filter((rule) => formatHttpRule(rule) !== text);
   if (rule.action === "deny") return [rule, ...rules];
-  const equalAt = before.findIndex((one) => formatHttpRule(one) === text);
-  const coveringAt = rules.findIndex((one) => coversRule(one, rule));
+  const equalAt = before.findIndex((rule) => formatHttpRule(rule) === text);
+  const coveringAt = rules.findIndex((other) => coversRule(other, rule));
   const at = Math.min(...[equalAt, coveringAt, rules.length].filter((index) => index >= 0));
   assertLiftsNothing(rule, rules.slice(at), pointer);
   return rules.toSpliced(at, 0, rule);

@@ -130,7 +130,7 @@ export const describeEgress = ({ rules, proxy, secrets }: StoredEgress): EgressR
   withoutUndefined({
     rules,
     proxy,
-    secrets: secrets.map((one) => ({ name: one.name, variable: toSecretVariable(one) })),
+    secrets: secrets.map((secret) => ({ name: secret.name, variable: toSecretVariable(secret) })),
   });
 
 export const listSecretReferences = ({ headers = {} }: HttpRule): string[] =>

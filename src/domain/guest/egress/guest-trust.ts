@@ -28,7 +28,8 @@ function findTrustPaths(env: readonly string[]): GuestTrust {
   const readValues = (names: readonly string[]) => [
     ...new Set(
       names.flatMap(
-        (name) => env.findLast((one) => one.startsWith(`${name}=`))?.slice(name.length + 1) ?? [],
+        (name) =>
+          env.findLast((variable) => variable.startsWith(`${name}=`))?.slice(name.length + 1) ?? [],
       ),
     ),
   ];
@@ -56,7 +57,7 @@ export function toGuestEgress(
       APT_VARIABLE,
       ...env,
       ...FILE_VARIABLES,
-      ...secrets.map((one) => `${toSecretVariable(one)}=${one.placeholder}`),
+      ...secrets.map((secret) => `${toSecretVariable(secret)}=${secret.placeholder}`),
     ],
     redirectedPorts: ports,
     trust: { certificate, ...findTrustPaths(env) },
@@ -78,6 +79,6 @@ export const withNodeCertificates = <Guest extends TrustingGuest>(
  */
 export function withJavaTrustStore(env: readonly string[]): string[] {
   const prefix = "JAVA_TOOL_OPTIONS=";
-  const own = env.findLast((one) => one.startsWith(prefix))?.slice(prefix.length) ?? "";
+  const own = env.findLast((variable) => variable.startsWith(prefix))?.slice(prefix.length) ?? "";
   return [...env, `${prefix}-Djavax.net.ssl.trustStore=${JAVA_TRUST_STORE} ${own}`.trimEnd()];
 }

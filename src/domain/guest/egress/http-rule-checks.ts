@@ -97,7 +97,7 @@ const findRuleProblem = (rule: HttpRule): string | undefined =>
 
 /** A denial with the same scope as an allowance is left alone: programs add one as their default. */
 function findOrderProblem(rule: HttpRule, earlier: readonly HttpRule[]): string | undefined {
-  const first = isDenial(rule) ? earlier.find((one) => coversRule(one, rule)) : undefined;
+  const first = isDenial(rule) ? earlier.find((other) => coversRule(other, rule)) : undefined;
   return first?.action === "allow" && !coversRule(rule, first)
     ? `would deny nothing after ${quote(first)}: the first match decides, so it must come first`
     : undefined;

@@ -39,10 +39,10 @@ export const coversRule = (outer: HttpRule, inner: HttpRule): boolean =>
 export function concernsHost({ scheme, host }: HttpRule, secretHost: string): boolean {
   if (scheme === "http") return false;
   if (host === undefined) return true;
-  const [one, other] = [splitHostPort(host), splitHostPort(secretHost)];
+  const [first, other] = [splitHostPort(host), splitHostPort(secretHost)];
   return (
-    (one.port ?? HTTP_PORTS.https) === (other.port ?? HTTP_PORTS.https) &&
-    (isOfDomain(one.host, other.host) || isOfDomain(other.host, one.host))
+    (first.port ?? HTTP_PORTS.https) === (other.port ?? HTTP_PORTS.https) &&
+    (isOfDomain(first.host, other.host) || isOfDomain(other.host, first.host))
   );
 }
 

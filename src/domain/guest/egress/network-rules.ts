@@ -100,7 +100,7 @@ export function toSingleRuleSet({ inherited = [], project, ...own }: GuestNetwor
   const denying = [own, ...inherited, ...(project ? [project] : [])].filter(
     ({ denyOut }) => denyOut.length > 0,
   );
-  const sets = [...new Map(denying.map((one) => [JSON.stringify(one), one])).values()];
+  const sets = [...new Map(denying.map((network) => [JSON.stringify(network), network])).values()];
   const strictest = sets.length <= 1 ? (sets[0] ?? own) : sets.find(deniesEverything);
   if (strictest !== undefined) return strictest;
   if (sets.every(({ allowOut }) => allowOut.length === 0)) {

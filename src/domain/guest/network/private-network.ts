@@ -38,8 +38,8 @@ export function parseSubnet(subnet: string) {
   return { first: toAddressNumber(address), size, mask: 2 ** 32 - size };
 }
 
-export function subnetsOverlap(one: string, other: string): boolean {
-  const [a, b] = [parseSubnet(one), parseSubnet(other)];
+export function subnetsOverlap(subnet: string, other: string): boolean {
+  const [a, b] = [parseSubnet(subnet), parseSubnet(other)];
   return a.first < b.first + b.size && b.first < a.first + a.size;
 }
 
@@ -60,7 +60,7 @@ function isUsable(subnet: string): boolean {
     first % size === 0 &&
     size >= 4 &&
     size <= 2 ** 24 &&
-    !RESERVED.some((one) => subnetsOverlap(one, subnet)) &&
+    !RESERVED.some((range) => subnetsOverlap(range, subnet)) &&
     // The gateway and the first members have the first addresses.
     !contains(OUTGOING_SUBNET, first)
   );
@@ -279,7 +279,7 @@ export function chooseSubnet(name: string, others: readonly NetworkRecord[]): st
   for (const pool of [POOL, SECOND_POOL]) {
     for (let step = 0; step < pool.count; step++) {
       const first = toAddressNumber(pool.first) + ((start + step) % pool.count) * 256;
-      if (taken.every((one) => one.first >= first + 256 || one.first + one.size <= first))
+      if (taken.every((taken) => taken.first >= first + 256 || taken.first + taken.size <= first))
         return `${toAddressText(first)}/24`;
     }
   }
@@ -311,12 +311,13 @@ export function addMember(
 ): NetworkRecord {
   const refusal = (why: string) =>
     new AppError("network_conflict", `network ${network.name} ${why}`);
-  const others = network.members.filter((one) => one.sandbox_id !== wanted.sandbox_id);
+  const others = network.members.filter((member) => member.sandbox_id !== wanted.sandbox_id);
   const chosen =
-    wanted.address ?? network.members.find((one) => one.sandbox_id === wanted.sandbox_id)?.address;
+    wanted.address ??
+    network.members.find((member) => member.sandbox_id === wanted.sandbox_id)?.address;
   const address = findFreeAddress(
     network,
-    others.map((one) => one.address),
+    others.map((other) => other.address),
     chosen,
   );
   if (address === undefined) {

@@ -40,4 +40,4 @@ const covers = (pattern: string, host: string): boolean =>
 export const bypassesProxy = (exceptions: readonly string[], host: string, port: number): boolean =>
   exceptions
     .map(parseException)
-    .some((one) => (one.port ?? port) === port && covers(one.host, host));
+    .some((proxied) => (proxied.port ?? port) === port && covers(proxied.host, host));

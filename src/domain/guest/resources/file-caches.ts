@@ -63,7 +63,8 @@ export class CacheHistory {
   }
 
   noteReading(now: number, reading: CacheReading, transferredBytes: number): void {
-    for (const one of this.#minimums) one.bytes = Math.min(one.bytes, reading.inactiveBytes);
+    for (const minimum of this.#minimums)
+      minimum.bytes = Math.min(minimum.bytes, reading.inactiveBytes);
     // A reclaim also moves active pages to the inactive list. Counting these would wake an idle
     // guest again and again.
     if (this.mayHaveGrown(transferredBytes)) {
@@ -84,7 +85,7 @@ export class CacheHistory {
   noteReclaim(bytes: number): void {
     const less = (from: number) => Math.max(0, from - bytes);
     const { inactiveBytes, totalBytes, refaultBytes } = this.#last;
-    for (const one of this.#minimums) one.bytes = less(one.bytes);
+    for (const minimum of this.#minimums) minimum.bytes = less(minimum.bytes);
     this.#last = { inactiveBytes: less(inactiveBytes), totalBytes: less(totalBytes), refaultBytes };
     if (this.#refaultBytesAtReclaim !== undefined)
       this.#delayFactor = Math.max(1, this.#delayFactor / 2);

@@ -264,7 +264,7 @@ export function findVolumeSnapshot<T extends { readonly name: string }>(
   },
   name: string,
 ): T {
-  const found = volume.snapshots?.find((one) => one.name === name);
+  const found = volume.snapshots?.find((snapshot) => snapshot.name === name);
   if (found !== undefined) return found;
   const what = `volume ${volume.name} has no snapshot ${JSON.stringify(name)}`;
   const hint = `list them: templatecenter volume snapshot list ${qualifiedName(volume.project, volume.name)}`;

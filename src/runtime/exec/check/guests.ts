@@ -107,9 +107,9 @@ const RESTORE_CHECKS: readonly Check[] = [
     id: "restore",
     rule: "restore starts the guest in its saved state, even if the snapshot's folder was moved",
     async run(on) {
-      const one = await on.running();
-      await on.assertNote(one, FROZEN, "after the restore");
-      await on.stop(one.instance);
+      const running = await on.running();
+      await on.assertNote(running, FROZEN, "after the restore");
+      await on.stop(running.instance);
     },
   },
   {
@@ -117,13 +117,13 @@ const RESTORE_CHECKS: readonly Check[] = [
     rule: "several guests can start from one snapshot at the same time, each with its own state",
     async run(on) {
       const from = await on.template();
-      const [one, two] = await Promise.all([on.restore(from), on.restore(from)]);
-      await on.ready(one);
+      const [running, two] = await Promise.all([on.restore(from), on.restore(from)]);
+      await on.ready(running);
       await on.ready(two);
-      await on.note(one, "one");
+      await on.note(running, "one");
       await on.note(two, "two");
-      await on.assertNote(one, "one", "with another beside it");
-      for (const { instance } of [one, two]) await on.stop(instance);
+      await on.assertNote(running, "one", "with another beside it");
+      for (const { instance } of [running, two]) await on.stop(instance);
     },
   },
   {
@@ -132,10 +132,10 @@ const RESTORE_CHECKS: readonly Check[] = [
     async run(on) {
       const from = await on.template();
       const before = await hashSnapshot(on, from);
-      const one = await on.running();
-      await on.ready(one);
-      await on.note(one, "changed");
-      await on.stop(one.instance);
+      const running = await on.running();
+      await on.ready(running);
+      await on.note(running, "changed");
+      await on.stop(running.instance);
       if ((await hashSnapshot(on, from)) !== before) throw new Violation("its files have changed");
     },
   },
@@ -143,11 +143,11 @@ const RESTORE_CHECKS: readonly Check[] = [
     id: "killed",
     rule: "list omits a guest that has ended by itself",
     async run(on) {
-      const one = await on.running();
-      if (one.pid === undefined) return;
-      process.kill(one.pid, "SIGKILL");
-      await assertNotListed(on, one, "killed");
-      await on.stop(one.instance);
+      const running = await on.running();
+      if (running.pid === undefined) return;
+      process.kill(running.pid, "SIGKILL");
+      await assertNotListed(on, running, "killed");
+      await on.stop(running.instance);
     },
   },
   {

@@ -17,13 +17,13 @@ const LIVE_CHECKS: readonly Check[] = [
     rule: "an instance keeps running after a live snapshot",
     needs: "live_snapshot",
     async run(on) {
-      const one = await on.running();
-      await on.ready(one);
-      await on.note(one, "live");
-      await on.freeze(one.instance, true);
-      await assertListed(on, one, 1);
-      await on.assertNote(one, "live", "after the snapshot");
-      await on.stop(one.instance);
+      const running = await on.running();
+      await on.ready(running);
+      await on.note(running, "live");
+      await on.freeze(running.instance, true);
+      await assertListed(on, running, 1);
+      await on.assertNote(running, "live", "after the snapshot");
+      await on.stop(running.instance);
     },
   },
   {
@@ -31,14 +31,14 @@ const LIVE_CHECKS: readonly Check[] = [
     rule: "a live snapshot holds the instance's state at that moment",
     needs: "live_snapshot",
     async run(on) {
-      const one = await on.running();
-      await on.ready(one);
-      await on.note(one, "then");
-      const made = await on.freeze(one.instance, true);
-      await on.note(one, "later");
+      const running = await on.running();
+      await on.ready(running);
+      await on.note(running, "then");
+      const made = await on.freeze(running.instance, true);
+      await on.note(running, "later");
       const two = await on.restore(made);
       await on.assertNote(two, "then", "in the instance started from it");
-      for (const { instance } of [one, two]) await on.stop(instance);
+      for (const { instance } of [running, two]) await on.stop(instance);
     },
   },
   {
@@ -46,10 +46,11 @@ const LIVE_CHECKS: readonly Check[] = [
     rule: "recover changes nothing when no call was interrupted",
     needs: "live_snapshot",
     async run(on) {
-      const one = await on.running();
-      if ((await recover(on, one)).generation !== 1) throw new Violation("it is not generation 1");
-      await assertListed(on, one, 1);
-      await on.stop(one.instance);
+      const running = await on.running();
+      if ((await recover(on, running)).generation !== 1)
+        throw new Violation("it is not generation 1");
+      await assertListed(on, running, 1);
+      await on.stop(running.instance);
     },
   },
 ];
@@ -61,25 +62,25 @@ async function recover(on: CheckContext, { instance }: Running) {
   return response.instance;
 }
 
-const rollbackRequest = (on: CheckContext, one: Running, from: Frozen, generation: number) => ({
-  ...on.restoreRequest(one.instance, from, generation),
-  ports: one.ports,
+const rollbackRequest = (on: CheckContext, running: Running, from: Frozen, generation: number) => ({
+  ...on.restoreRequest(running.instance, from, generation),
+  ports: running.ports,
 });
 
-async function rollBack(on: CheckContext, one: Running, generation: number): Promise<Running> {
-  const request = rollbackRequest(on, one, await on.template(), generation);
+async function rollBack(on: CheckContext, running: Running, generation: number): Promise<Running> {
+  const request = rollbackRequest(on, running, await on.template(), generation);
   const began = on.clock.monotonic();
-  const response = await on.executable.call("rollback", request, { dir: one.instance.dir });
+  const response = await on.executable.call("rollback", request, { dir: running.instance.dir });
   on.rollbackMs = on.clock.monotonic() - began;
-  return { instance: one.instance, ...response.instance };
+  return { instance: running.instance, ...response.instance };
 }
 
 /** Starts an instance and changes its state after the snapshot. */
 async function movedOn(on: CheckContext): Promise<Running> {
-  const one = await on.running();
-  await on.ready(one);
-  await on.note(one, "later");
-  return one;
+  const running = await on.running();
+  await on.ready(running);
+  await on.note(running, "later");
+  return running;
 }
 
 const ROLLBACK_CHECKS: readonly Check[] = [
@@ -88,11 +89,11 @@ const ROLLBACK_CHECKS: readonly Check[] = [
     rule: "rollback restores the saved state, with the same host ports and the new generation",
     needs: "rollback",
     async run(on) {
-      const one = await movedOn(on);
-      const back = await rollBack(on, one, 2);
+      const running = await movedOn(on);
+      const back = await rollBack(on, running, 2);
       await on.assertNote(back, FROZEN, "after the rollback");
-      await assertListed(on, one, 2);
-      await on.stop(one.instance);
+      await assertListed(on, running, 2);
+      await on.stop(running.instance);
     },
   },
   {
@@ -100,14 +101,14 @@ const ROLLBACK_CHECKS: readonly Check[] = [
     rule: "a rollback to a damaged snapshot is refused, and the instance keeps running unchanged",
     needs: "rollback",
     async run(on) {
-      const one = await movedOn(on);
+      const running = await movedOn(on);
       const from = await on.damaged(await on.template());
-      const request = rollbackRequest(on, one, from, 2);
-      const outcome = await callExpectingError(on, "rollback", request, one.instance.dir);
+      const request = rollbackRequest(on, running, from, 2);
+      const outcome = await callExpectingError(on, "rollback", request, running.instance.dir);
       assertRefused(outcome, "snapshot_unusable");
-      await assertListed(on, one, 1);
-      await on.assertNote(one, "later", "after the refusal");
-      await on.stop(one.instance);
+      await assertListed(on, running, 1);
+      await on.assertNote(running, "later", "after the refusal");
+      await on.stop(running.instance);
     },
   },
   {
@@ -115,28 +116,28 @@ const ROLLBACK_CHECKS: readonly Check[] = [
     rule: "recover completes or undoes an interrupted rollback, and reports which",
     needs: "rollback",
     async run(on) {
-      const one = await movedOn(on);
-      await rollBack(on, one, 2);
+      const running = await movedOn(on);
+      await rollBack(on, running, 2);
       for (const [index, share] of [0.25, 0.5, 0.75].entries()) {
-        await on.ready(one);
-        await on.note(one, "later");
-        const before = (await on.listed(one.instance))[0]?.generation ?? 0;
+        await on.ready(running);
+        await on.note(running, "later");
+        const before = (await on.listed(running.instance))[0]?.generation ?? 0;
         const generation = 3 + index;
         const from = await on.template();
-        const request = rollbackRequest(on, one, from, generation);
+        const request = rollbackRequest(on, running, from, generation);
         const limitMs = Math.max(1, Math.round(on.rollbackMs * share));
         const input = { schema_version: SCHEMA_VERSION, ...request };
-        await on.executable.run("rollback", input, { dir: one.instance.dir, limitMs });
-        const found = (await recover(on, one)).generation;
+        await on.executable.run("rollback", input, { dir: running.instance.dir, limitMs });
+        const found = (await recover(on, running)).generation;
         if (found !== before && found !== generation) {
           throw new Violation(
             `recover reports generation ${found}, neither the old nor the new one`,
           );
         }
-        await assertListed(on, one, found);
-        await on.assertNote(one, found === generation ? FROZEN : "later", "after recover");
+        await assertListed(on, running, found);
+        await on.assertNote(running, found === generation ? FROZEN : "later", "after recover");
       }
-      await on.stop(one.instance);
+      await on.stop(running.instance);
     },
   },
 ];
@@ -152,9 +153,9 @@ const TRANSFER_CHECKS: readonly Check[] = [
       const there = await on.copied({ ...made, files, description });
       const request = { snapshot: there, rootfs_path: on.rootfsPath };
       const response = await on.executable.call("import", request);
-      const one = await on.restore({ dir: there.dir, ...response });
-      await on.assertNote(one, FROZEN, "in the imported snapshot");
-      await on.stop(one.instance);
+      const running = await on.restore({ dir: there.dir, ...response });
+      await on.assertNote(running, FROZEN, "in the imported snapshot");
+      await on.stop(running.instance);
     },
   },
   {

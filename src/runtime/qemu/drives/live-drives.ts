@@ -95,7 +95,7 @@ export class LiveDrives implements VmDrives {
       const bottom = disk.slot === undefined ? findRootfsNode(before) : null;
       const head = `${toName(disk)}-${disks.newId()}`;
       if (below.length > 0) {
-        const files = await Promise.all(below.map((one) => this.#giveAccess(one)));
+        const files = await Promise.all(below.map((diskEntry) => this.#giveAccess(diskEntry)));
         await qmp.execute("blockdev-add", toDriveNode(head, { files }, bottom, syncs));
       }
       const changed = {
@@ -108,7 +108,7 @@ export class LiveDrives implements VmDrives {
     const isOwn = (name: string) =>
       name.replace(/-\w+$/, "") === toName(disk) || isFlatSaveNode(name);
     await this.#closeUnused(
-      before.map((one) => one["node-name"]).filter((name) => isOwn(name) && name !== node),
+      before.map((node) => node["node-name"]).filter((name) => isOwn(name) && name !== node),
     );
     if (isFlatDiskVm(vm.dir)) await removeScratchLinks(vm.dir, await this.#listWrittenNodes());
   }
@@ -127,7 +127,7 @@ export class LiveDrives implements VmDrives {
     for (const [position, file] of readDisk(disk).files.entries()) {
       if (isLayer(file)) break;
       const node = toNodeName(disk, file);
-      const { inserted } = devices.find((one) => one.inserted?.["node-name"] === node) ?? {};
+      const { inserted } = devices.find((device) => device.inserted?.["node-name"] === node) ?? {};
       if (inserted === undefined) continue;
       if (position > 0) {
         await this.#markIfFlat();

@@ -186,7 +186,7 @@ async function describeHost(query: Query, model: string): Promise<HostCpu> {
   const all = [
     features,
     listEnabled(await expandModel(query, "max")),
-    ...models.map((one) => one.features),
+    ...models.map((model) => model.features),
   ];
   const described = JSON.stringify([DIGESTED.map((name) => properties[name]), requested]);
   return {

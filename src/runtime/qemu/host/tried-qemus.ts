@@ -62,9 +62,9 @@ export class TriedQemus {
   async awaitTrials(): Promise<(architecture?: string) => UsableQemu> {
     const sent = await this.#source.awaitTrials();
     if (sent !== undefined) {
-      const toUsable = (one: SentTrials[number][1]) =>
-        one instanceof Error ? one : this.#toUsable(one);
-      this.#results = new Map(sent.map(([architecture, one]) => [architecture, toUsable(one)]));
+      const toUsable = (trial: SentTrials[number][1]) =>
+        trial instanceof Error ? trial : this.#toUsable(trial);
+      this.#results = new Map(sent.map(([architecture, trial]) => [architecture, toUsable(trial)]));
     }
     const results = this.#results;
     const [preferred = ""] = results.keys();

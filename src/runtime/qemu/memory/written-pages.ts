@@ -100,10 +100,14 @@ export function locateMemory(
   );
   const address = mappings[0]?.address ?? 0;
   let [mapped, layerBytes] = [0, 0];
-  for (const one of mappings) {
-    if (one.address !== address + mapped || (one.inode === full && one.offset !== mapped)) break;
-    mapped += one.bytes;
-    if (one.inode !== full) layerBytes += one.bytes;
+  for (const mapping of mappings) {
+    if (
+      mapping.address !== address + mapped ||
+      (mapping.inode === full && mapping.offset !== mapped)
+    )
+      break;
+    mapped += mapping.bytes;
+    if (mapping.inode !== full) layerBytes += mapping.bytes;
   }
   if (mapped === 0 || mapped !== bytes)
     throw new Error("the guest's memory is not mapped as expected");

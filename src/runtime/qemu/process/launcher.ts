@@ -68,7 +68,7 @@ async function listSystemPaths(program: string): Promise<string[]> {
   const prefix = prefixes.get(program) ?? (await findPrefix(program));
   if (prefix !== undefined) prefixes.set(program, prefix);
   const all = new Set(["/usr", "/usr/local", prefix ?? "/usr"]);
-  const folders = [...all].flatMap((one) => PROGRAM_FOLDERS.map((name) => join(one, name)));
+  const folders = [...all].flatMap((folder) => PROGRAM_FOLDERS.map((name) => join(folder, name)));
   return [...folders, ...SYSTEM_PATHS];
 }
 

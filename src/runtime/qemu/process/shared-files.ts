@@ -27,7 +27,8 @@ export async function assertReadOnly(pid: number, cwd: string, access: Access): 
     const isOpen = writable.some(({ dev, ino }) => dev === file.dev && ino === file.ino);
     // By name instead of by device, which some filesystems report differently in a mapping.
     const isMapped = mappings.some(
-      (one) => one.isShared && one.inode === file.ino && basename(one.path) === basename(path),
+      (mapping) =>
+        mapping.isShared && mapping.inode === file.ino && basename(mapping.path) === basename(path),
     );
     if (isOpen || isMapped) throw new Error(`QEMU could change ${path}, which other VMs share`);
   }

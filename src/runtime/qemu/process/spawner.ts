@@ -30,7 +30,7 @@ export const spawnDetached = (request: SpawnRequest): Promise<Child> =>
   requests.add(() => {
     if (spawner?.isRunning !== true)
       spawner = new SpawnerProcess(
-        start([tmpdir(), request.cwd].map((one) => resolve(one))),
+        start([tmpdir(), request.cwd].map((path) => resolve(path))),
         realClock,
       );
     return spawner.spawn(request);

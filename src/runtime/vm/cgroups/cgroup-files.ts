@@ -15,10 +15,10 @@ export const writeSetting = (dir: string, file: string, value: string): Promise<
  * process moves there, because systemd removes empty cgroups when the daemon stops.
  */
 export async function changeSettings(dir: string, name: string, pid: number): Promise<void> {
-  const earlier = (await foldersIn(dir)).filter((one) => one !== name);
+  const earlier = (await foldersIn(dir)).filter((folder) => folder !== name);
   await mkdir(join(dir, name), { recursive: true });
   await writeSetting(join(dir, name), "cgroup.procs", String(pid));
-  for (const one of earlier) await rmdir(join(dir, one));
+  for (const folder of earlier) await rmdir(join(dir, folder));
   for (const [file, value] of Object.entries(toCgroupSettings(name) ?? {})) {
     await writeSetting(dir, file, value);
   }
@@ -26,7 +26,7 @@ export async function changeSettings(dir: string, name: string, pid: number): Pr
 
 /** A crash during a resize leaves two names. The name with more memory is safe for either size. */
 export async function currentSettings(dir: string, name: string): Promise<Record<string, string>> {
-  const resized = (await foldersIn(dir)).map((one) => toCgroupSettings(one) ?? {});
+  const resized = (await foldersIn(dir)).map((folder) => toCgroupSettings(folder) ?? {});
   const memory = (settings: Record<string, string>) => parseInt(settings["memory.max"] ?? "0");
   return resized.sort((a, b) => memory(b) - memory(a))[0] ?? toCgroupSettings(name) ?? {};
 }

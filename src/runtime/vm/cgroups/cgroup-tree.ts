@@ -63,7 +63,10 @@ async function createTree(root: string): Promise<CgroupTree> {
   const vmsDir = join(root, VMS);
   for (const dir of [join(root, DAEMON), vmsDir]) await mkdir(dir, { recursive: true });
   const enable = (dir: string) =>
-    writeFile(join(dir, "cgroup.subtree_control"), controllers.map((one) => `+${one}`).join(" "));
+    writeFile(
+      join(dir, "cgroup.subtree_control"),
+      controllers.map((controller) => `+${controller}`).join(" "),
+    );
   for (let attempt = 1; ; attempt++) {
     await moveProcesses(root, join(root, DAEMON));
     try {

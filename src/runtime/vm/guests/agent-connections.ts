@@ -127,7 +127,8 @@ export class AgentConnections {
 
   #onConnected(sandboxId: string, agent: ConnectedAgent): void {
     this.#watchdog.watch(sandboxId, agent.connection);
-    const onPart = (part: LogPart) => this.#followers.get(sandboxId)?.forEach((one) => one(part));
+    const onPart = (part: LogPart) =>
+      this.#followers.get(sandboxId)?.forEach((follower) => follower(part));
     agent.log
       .then((log) => {
         log.onPart(onPart);

@@ -67,7 +67,7 @@ export class DiskReaders {
     this.#deps = deps;
   }
 
-  owns = (dir: string): boolean => [...this.#readers.values()].some((one) => one.dir === dir);
+  owns = (dir: string): boolean => [...this.#readers.values()].some((reader) => reader.dir === dir);
 
   files(sandboxId: string, { mountPaths = [], limits = {} }: StoppedFilesOptions): GuestFiles {
     return limitToRootDisk(sandboxId, this.#openFiles(sandboxId, limits), async () => {

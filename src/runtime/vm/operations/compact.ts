@@ -97,12 +97,12 @@ function toVolumeTarget(vms: Supervisor, path: string, signal: AbortSignal): Tar
     async change(work) {
       const pid = await disks.findWriter(location);
       if (pid === undefined) return work(location, signal);
-      const id = running.known().find((one) => running.get(one)?.pid === pid);
+      const id = running.known().find((id) => running.get(id)?.pid === pid);
       if (id === undefined) throw new AppError("volume_busy", "a sandbox is starting with it");
       return toSandboxTarget(vms, id, signal).change(async (_, either, live) => {
         const volumes =
           live === undefined ? [] : listWrittenVolumes(live.vm.dir, live.record.sandbox);
-        const volume = volumes.find((one) => one.path === path);
+        const volume = volumes.find((volume) => volume.path === path);
         if (volume === undefined) throw busyError(id);
         await work(volume, either, live);
       });

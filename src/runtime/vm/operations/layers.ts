@@ -92,7 +92,7 @@ export function createDriverLayers(vms: Supervisor): DriverLayers {
   const errors = new Map<string, { readonly at: number; digests: readonly string[] }>();
   const isRecent = ({ at }: { at: number }) => clock.monotonic() - at < REPORT_PAUSE_MS;
   const isSuspect = (id: string) =>
-    errors.get(id)?.digests.some((one) => content.isSuspect(one)) === true;
+    errors.get(id)?.digests.some((digest) => content.isSuspect(digest)) === true;
 
   const report = async (id: string): Promise<void> => {
     if (isRecent(errors.get(id) ?? { at: -Infinity })) return;

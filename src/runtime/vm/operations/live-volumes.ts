@@ -74,7 +74,9 @@ export const createLiveVolumes = (vms: Supervisor): DriverVolumes => ({
     vms.withLive(sandboxId, async (live) => {
       const { record, vm, signal } = live;
       try {
-        const volume = listWrittenVolumes(vm.dir, record.sandbox).find((one) => one.name === name);
+        const volume = listWrittenVolumes(vm.dir, record.sandbox).find(
+          (volume) => volume.name === name,
+        );
         if (volume === undefined) throw new Error("it does not have the volume");
         const unsynced = await syncGuest(live);
         if (unsynced !== "") throw new Error(unsynced);

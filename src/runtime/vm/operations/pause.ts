@@ -123,8 +123,8 @@ export async function pauseGuest(
     signal.throwIfAborted();
     // The overlays are switched, because only a switch confirms that their tables are written. A
     // raw file has no tables.
-    volumes = listWrittenVolumes(vm.dir, record.sandbox).filter((one) =>
-      readDisk(one).files.some(isOverlay),
+    volumes = listWrittenVolumes(vm.dir, record.sandbox).filter((volume) =>
+      readDisk(volume).files.some(isOverlay),
     );
     const { unsynced } = await saveVm(live, backing, {
       to: work,

@@ -76,7 +76,7 @@ export function findSizeClass(
   wanted: GuestSize,
   volumeCount?: number,
 ): SizeClass | undefined {
-  const max = MAX_SIZES.find((one) => fitsSize(wanted, one));
+  const max = MAX_SIZES.find((size) => fitsSize(wanted, size));
   if (max === undefined) return undefined;
   const isLarge = countBlocks(size.memoryMib) >= countBlocks(DEFAULT_BOOT_MIB);
   // The kernel keeps tables for each possible processor.

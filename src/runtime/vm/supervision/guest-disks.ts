@@ -171,7 +171,7 @@ export class GuestDisks implements DriverDisks {
         isSuspended: this.#deps.running.connectedVm(sandboxId)?.isDiskFull === true,
         isWaiting: this.#deps.running.health.findWait(sandboxId) !== undefined,
         diskBytes: measureGrowth(),
-        volumeBytes: volumes?.reduce((sum, one) => sum + one.measureGrowth(), 0) ?? 0,
+        volumeBytes: volumes?.reduce((sum, volume) => sum + volume.measureGrowth(), 0) ?? 0,
       });
     }
     for (const [key, { owner, files }] of this.#boots) {
@@ -230,7 +230,7 @@ export class GuestDisks implements DriverDisks {
 
   async stop(key: string, reason: AppError, { signal }: { signal: AbortSignal }): Promise<void> {
     this.#boots.get(key)?.abort(reason);
-    const [sandboxId, disk] = [...this.#running].find(([, one]) => one.key === key) ?? [];
+    const [sandboxId, disk] = [...this.#running].find(([, disk]) => disk.key === key) ?? [];
     if (sandboxId === undefined) return;
     // An unreadable record must fail the stop, because the caller repeats only a failed stop.
     const record = await requireVmRecord(sandboxId, this.#deps.running.folder(sandboxId));
@@ -241,7 +241,7 @@ export class GuestDisks implements DriverDisks {
 
   stopProcess: DriverDisks["stopProcess"] = async ({ pid, dir }, reason, options) => {
     this.#findGuests();
-    const running = [...this.#running.values()].find((one) => one.pid === pid);
+    const running = [...this.#running.values()].find((disk) => disk.pid === pid);
     if (running !== undefined) return this.stop(running.key, reason, options);
     for (const key of [...this.#boots.keys()]) {
       if ((await realpath(key).catch(ignore)) === dir) return this.stop(key, reason, options);
@@ -283,7 +283,9 @@ export class GuestDisks implements DriverDisks {
     const disk: RunningDisk = { key: `${sandboxId}/${vm.pid}`, pid: vm.pid, measureGrowth };
     this.#running.set(sandboxId, disk);
     void readVmRecord(dir).then((record) => {
-      const volumes = volumesFrom(dir, record?.sandbox.volumes).filter((one) => !one.readOnly);
+      const volumes = volumesFrom(dir, record?.sandbox.volumes).filter(
+        (volume) => !volume.readOnly,
+      );
       disk.volumes = volumes.map(({ path }) => new WrittenDiskSize(volumeDisk(path)));
     });
     return disk;

@@ -29,7 +29,7 @@ export type SandboxWork<T> = (remote: Remote<ServedDriver>, assignment: Assignme
 /** Returns the item with the lowest numbers, of which the first counts most. */
 export function findLeast<T>(items: readonly T[], rank: (item: T) => readonly number[]): T {
   const isBefore = (a: readonly number[], b: readonly number[]) =>
-    (a.map((one, at) => one - (b[at] ?? 0)).find((difference) => difference !== 0) ?? 0) < 0;
+    (a.map((number, at) => number - (b[at] ?? 0)).find((difference) => difference !== 0) ?? 0) < 0;
   return items.reduce((best, item) => (isBefore(rank(item), rank(best)) ? item : best));
 }
 

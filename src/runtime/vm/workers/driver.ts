@@ -314,7 +314,7 @@ export function createWorkerDriver(
       await assignments.discover();
       const all = await pool.useAll(({ driver }) => driver.usage());
       const sum = (field: keyof (typeof all)[number]) =>
-        all.reduce((total, one) => total + one[field], 0);
+        all.reduce((total, counts) => total + counts[field], 0);
       return {
         sandboxes: sum("sandboxes"),
         processes: sum("processes"),

@@ -97,7 +97,9 @@ export class WarmShares<W extends Worker> {
 
   #rebalance(group: Group<W>, from: W): void {
     const { shares } = group;
-    const smaller = this.#workers.filter((one) => (shares.get(one) ?? 0) < (shares.get(from) ?? 0));
+    const smaller = this.#workers.filter(
+      (worker) => (shares.get(worker) ?? 0) < (shares.get(from) ?? 0),
+    );
     const to = findLeast([from, ...smaller], ({ sandboxes }) => [sandboxes.size]);
     if (from.sandboxes.size - to.sandboxes.size < MAX_IMBALANCE) return;
     change(shares, from, -1);
@@ -106,11 +108,11 @@ export class WarmShares<W extends Worker> {
   }
 
   #resize(shares: Map<W, number>, size: number, workers: readonly W[]): void {
-    const rank = (one: W) => [shares.get(one) ?? 0, one.sandboxes.size, one.index];
+    const rank = (share: W) => [shares.get(share) ?? 0, share.sandboxes.size, share.index];
     let total = [...shares.values()].reduce((sum, share) => sum + share, 0);
     for (; total < size; total++) change(shares, findLeast(workers, rank), 1);
     for (; total > size; total--) {
-      const largest = findLeast([...shares.keys()], (one) => rank(one).map((number) => -number));
+      const largest = findLeast([...shares.keys()], (key) => rank(key).map((number) => -number));
       change(shares, largest, -1);
     }
   }

@@ -113,7 +113,7 @@ export class WorkerPool {
 
   /** Runs work that concerns no sandbox. A further thread starts only if the others are busy. */
   useAny<T>(work: Work<T>): Promise<T> {
-    return findLeast(this.workers, (one) => [one.calls, Number(!one.isStarted)]).use(work);
+    return findLeast(this.workers, (worker) => [worker.calls, Number(!worker.isStarted)]).use(work);
   }
 
   /** Runs work in each worker that has a thread or a sandbox. */
@@ -144,7 +144,9 @@ export class WorkerPool {
     const { sandboxesDir, stateDir, volumeDirs = [], layeredDisks } = this.#deps;
     const bases = await foldersIn(join(sandboxesDir, BASES_FOLDER)).catch(() => []);
     if (bases.length > 0) await this.useAny(({ driver }) => driver.collectBases());
-    const living = new Set((await this.list(({ list }) => list())).map((one) => one.sandboxId));
+    const living = new Set(
+      (await this.list(({ list }) => list())).map((sandbox) => sandbox.sandboxId),
+    );
     const isInUse = async (dir: string, pid?: number): Promise<boolean> =>
       this.#host.isTrialFolder(dir) ||
       (await this.useAll(({ driver }) => driver.isInUse(dir, pid))).includes(true);
@@ -165,7 +167,7 @@ export class WorkerPool {
     void this.#recoveries.stop();
     const closing = [
       this.#host.close(reason),
-      ...this.workers.map((one) => one.close(options, reason)),
+      ...this.workers.map((worker) => worker.close(options, reason)),
     ];
     await Promise.allSettled(closing);
     await Promise.all(closing);

@@ -85,8 +85,8 @@ export function listAwaitedReplicas(deps: TemplateDeps): string[] {
     if (value?.status !== "READY" || !isServed(template) || template.on_demand === true) return [];
     const placed = successors.filter((node) => isPlacedOn(template, node));
     const replicas = placed.map(({ node_id }) => catalog.get(node_id, "replica", id)?.value);
-    if (placed.length === 0 || replicas.some((one) => one?.status === "READY")) return [];
-    const failed = replicas.find((one) => one?.phase === "FAILED");
+    if (placed.length === 0 || replicas.some((replica) => replica?.status === "READY")) return [];
+    const failed = replicas.find((replica) => replica?.phase === "FAILED");
     const why = failed ? `: it has failed on ${failed.node_id}: ${failed.error_message ?? ""}` : "";
     return `template ${id} is not ready on another node yet${why}`;
   });

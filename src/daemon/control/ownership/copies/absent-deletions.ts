@@ -126,7 +126,7 @@ export class AbsentDeletions {
   #needsTakeover(record: OwnerRecord): boolean {
     const { saved } = record;
     if (saved === undefined || !mayTakeOver(record)) return false;
-    if (!saved.holders.some((one) => !isNodeHolder(one) || this.#isUp(one))) return false;
+    if (!saved.holders.some((holder) => !isNodeHolder(holder) || this.#isUp(holder))) return false;
     return saved.volumes.length > 0;
   }
 
@@ -143,12 +143,12 @@ export class AbsentDeletions {
   ): void {
     const { inventory, nodes } = this.#deps;
     const { volumes = [], holders = [] } = record?.saved ?? {};
-    if (!holders.some((one) => !isNodeHolder(one) || nodes.isMember(one))) return;
+    if (!holders.some((holder) => !isNodeHolder(holder) || nodes.isMember(holder))) return;
     const deleted = (item.mounts ?? []).flatMap(({ name, anonymous }) =>
       withVolumes && anonymous ? qualifiedName(item.project, name) : [],
     );
     const key = volumes.find(
-      (one) => !deleted.includes(one) && inventory.saved.find("volume", one).length === 0,
+      (volume) => !deleted.includes(volume) && inventory.saved.find("volume", volume).length === 0,
     );
     if (key === undefined) return;
     const hint = `first run: templatecenter sandbox recover ${item.sandbox_id} --accept-data-loss`;
@@ -195,8 +195,8 @@ export class AbsentDeletions {
   /** After a failure, the networks' own sweep removes the member. */
   async #leaveNetworks({ sandbox_id, created_at }: SandboxSummary): Promise<void> {
     const { records } = this.#deps;
-    const stays = (one: NetworkMember) =>
-      one.sandbox_id !== sandbox_id || one.created_at !== created_at;
+    const stays = (member: NetworkMember) =>
+      member.sandbox_id !== sandbox_id || member.created_at !== created_at;
     const joined = [...records.list("network")].filter(({ members }) => !members.every(stays));
     await Promise.allSettled(
       joined.map((network) =>

@@ -67,7 +67,8 @@ export class Copies {
     const { record_id, epoch } = identify(subject);
     const { holders = [], epoch: savedEpoch } = this.find(record_id) ?? {};
     if (savedEpoch !== epoch) return true;
-    if (externalHolders().some((one) => one.isUp() && !holders.includes(one.id))) return true;
+    if (externalHolders().some((holder) => holder.isUp() && !holders.includes(holder.id)))
+      return true;
     const lasting = holders.filter(
       (id) => nodes.get(id)?.drained === false && id !== nodes.self && !outages.isLasting(id),
     );

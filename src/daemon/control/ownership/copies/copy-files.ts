@@ -57,9 +57,9 @@ export class CopyFiles {
   locate({ saved: { checkpoint } }: HeldCopy): Record<"files" | "images", SandboxFile[]> {
     return {
       files: checkpoint.files.map((file) => ({ name: file.name, path: this.#path(file) })),
-      images: checkpoint.volumes.map((one) => ({
-        name: one.name,
-        path: this.#path(toVolumeFile(one)),
+      images: checkpoint.volumes.map((volume) => ({
+        name: volume.name,
+        path: this.#path(toVolumeFile(volume)),
       })),
     };
   }

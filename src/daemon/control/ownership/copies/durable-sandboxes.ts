@@ -93,7 +93,7 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     const why = whyBoundToNode(info, scope, () => nodes.all());
     const bound = why && `it is durable, but cannot continue on another node: ${why}`;
     return [this.#refusals.get(sandboxRecordId(info)), bound, this.#warnOfServed(info)].filter(
-      (one) => one !== undefined,
+      (problem) => problem !== undefined,
     );
   }
 

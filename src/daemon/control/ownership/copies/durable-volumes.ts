@@ -100,14 +100,16 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
   }
 
   list = (): string[] =>
-    this.#deps.volumes.list().flatMap((one) => (countOthers(one) > 0 ? volumeRecordId(one) : []));
+    this.#deps.volumes
+      .list()
+      .flatMap((volume) => (countOthers(volume) > 0 ? volumeRecordId(volume) : []));
 
   isDue(recordId: string): boolean {
     const { inventory, owners, volumes, externalHolders } = this.#deps;
     const volume = findOwnVolume(this.#deps, recordId);
     if (volume === undefined || countOthers(volume) === 0 || owners.isBusy(recordId)) return false;
     const key = volumeKey(volume);
-    if (volumes.isHeld(key) || [...this.#saving].some((one) => one.key === key)) return false;
+    if (volumes.isHeld(key) || [...this.#saving].some((save) => save.key === key)) return false;
     const { epoch = 0, saved: mark } = inventory.saved.get(recordId) ?? {};
     if (epoch > (volume.move_count ?? 0)) return false;
     const having = this.#findSandboxes(key);
@@ -121,7 +123,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
     // in use.
     const hasHolder = () =>
       orderHolders(this.#deps, subject).nodeIds.length > 0 ||
-      externalHolders().some((one) => one.isUp());
+      externalHolders().some((holder) => holder.isUp());
     return isOutdated && hasHolder();
   }
 
@@ -143,7 +145,9 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
   }
 
   #findSandboxes = (key: string): SandboxInfo[] =>
-    this.#deps.sandboxes.listByVolume(key).filter((one) => volumeUsers([one], key).length > 0);
+    this.#deps.sandboxes
+      .listByVolume(key)
+      .filter((sandbox) => volumeUsers([sandbox], key).length > 0);
 
   async #save(key: string, snapshot?: string): Promise<void> {
     const { sandboxes, volumes, random } = this.#deps;

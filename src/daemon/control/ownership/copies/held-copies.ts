@@ -132,7 +132,7 @@ export class HeldCopies implements WorkKind {
       if (subject.sandbox) await sandboxes.handOver.protectCopy(record_id, subject.sandbox.info);
       await this.#fetchImage(saved, transfer);
       const copy = await files.fetch(saved, earlier, transfer);
-      const others = earlier.filter((one) => one.saved.checkpoint_id !== checkpoint_id);
+      const others = earlier.filter((copy) => copy.saved.checkpoint_id !== checkpoint_id);
       await this.#write(record_id, [copy, ...others]);
       return copy;
     } catch (error) {

@@ -68,7 +68,7 @@ export async function withAnyHolder<T>(
     ...externalHolders().filter(({ id }) => holderIds.includes(id)),
   ];
   const failures: unknown[] = [];
-  for (const holder of holders.filter((one) => one.isUp())) {
+  for (const holder of holders.filter((holder) => holder.isUp())) {
     try {
       return await work(await holder.open({ record_id, checkpoint_id }, closing));
     } catch (error) {
@@ -99,7 +99,7 @@ export function orderHolders(
   const judged = others.map((node) => [node.node_id, findMoveObstacle(node, needs)] as const);
   const able = judged.flatMap(([nodeId, obstacle]) => (obstacle === undefined ? [nodeId] : []));
   const fitting = new Set(
-    filterNodes(deps, subject, {}, versions).fitting.map((one) => one.node_id),
+    filterNodes(deps, subject, {}, versions).fitting.map((node) => node.node_id),
   );
   const present = inventory.saved.get(record_id)?.saved?.holders ?? [];
   const templateId = subject.sandbox?.info.template_id ?? "";

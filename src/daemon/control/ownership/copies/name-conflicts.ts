@@ -65,8 +65,8 @@ export class NameConflicts {
     inventory.saved.onChange((recordId) => this.queue.add(recordId));
     inventory.onRemoteChange((item) => {
       for (const key of itemKeys(item))
-        for (const one of this.#listByKey(item, key))
-          if (one.node_id === nodes.self) this.queue.add(itemRecordId(one));
+        for (const inventoryItem of this.#listByKey(item, key))
+          if (inventoryItem.node_id === nodes.self) this.queue.add(itemRecordId(inventoryItem));
     });
   }
 
@@ -86,13 +86,15 @@ export class NameConflicts {
     const { inventory, nodes } = this.#deps;
     const subject = parseOwnerRecordId(recordId);
     const own = [...inventory.findSandboxes(subject), ...inventory.findVolumes(subject)].find(
-      (one) => one.node_id === nodes.self && itemRecordId(one) === recordId,
+      (summary) => summary.node_id === nodes.self && itemRecordId(summary) === recordId,
     );
     if (own === undefined) return undefined;
     for (const key of itemKeys(own)) {
       const successor = this.#listByKey(own, key).find(
-        (one) =>
-          one.node_id !== nodes.self && itemRecordId(one) !== recordId && this.#yields(own, one),
+        (inventoryItem) =>
+          inventoryItem.node_id !== nodes.self &&
+          itemRecordId(inventoryItem) !== recordId &&
+          this.#yields(own, inventoryItem),
       );
       if (successor !== undefined) return { key, successor };
     }

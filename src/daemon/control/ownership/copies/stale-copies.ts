@@ -103,7 +103,7 @@ export class StaleCopies implements WorkKind {
     const isDeleted = record.deleted_by !== undefined;
     if (record.epoch <= epoch && !isDeleted) return undefined;
     const entry = record.superseded?.find(
-      (one) => one.node_id === nodes.self && one.epoch === epoch,
+      (owner) => owner.node_id === nodes.self && owner.epoch === epoch,
     );
     const isUnchanged = entry?.is_unchanged === true && !hasRunSince(own, entry.taken_at);
     // Until the new owner has made a copy, this node has the only other one.
@@ -171,7 +171,7 @@ export class StaleCopies implements WorkKind {
     const { volumes, log } = this.#deps;
     // An earlier attempt may have renamed the volume.
     const isTaken = (key: string) =>
-      taken.some((one) => volumeKey(one) === key) || !volumes.has(key);
+      taken.some((volume) => volumeKey(volume) === key) || !volumes.has(key);
     const kept_as = await setSandboxAside(this.#deps, info, toSuffix(info), isTaken);
     for (const volume of taken) await setVolumeAside(this.#deps, volume, toSuffix(info));
     const fields = { sandbox_id: info.sandbox_id, owner, kept_as };

@@ -207,7 +207,9 @@ export class Takeovers implements WorkKind {
     const [key = ""] = itemKeys(item);
     const newer = inventory
       .findVolumes(key)
-      .find((one) => itemRecordId(one) === itemRecordId(item) && (one.move_count ?? 0) > epoch);
+      .find(
+        (volume) => itemRecordId(volume) === itemRecordId(item) && (volume.move_count ?? 0) > epoch,
+      );
     if (newer !== undefined) {
       return new AppError("peer_unreachable", `${toLabel(item)} has moved to ${newer.node_id}`);
     }

@@ -57,8 +57,10 @@ export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: strin
       : disks.map(({ name }) => qualifiedName(project, name));
   const others = keys
     .flatMap((key) => sandboxes.listByVolume(key))
-    .filter((one) => one.sandbox_id !== id);
-  const served = new Set(others.filter((one) => one.status !== "STOPPED").flatMap(listNeededKeys));
+    .filter((sandbox) => sandbox.sandbox_id !== id);
+  const served = new Set(
+    others.filter((other) => other.status !== "STOPPED").flatMap(listNeededKeys),
+  );
   const taken = keys.flatMap((key) => {
     const [user] = volumeUsers(others, key);
     if (status === "STOPPED" && (user !== undefined || served.has(key))) return [];
@@ -85,7 +87,7 @@ export function afterMove({ sandbox, volumes }: MoveSubject, move: MoveTicket): 
   const changes = { node_id: move.to, move_count: move.epoch + 1, moved_from: move.from };
   return {
     sandbox: sandbox && { ...sandbox, info: { ...sandbox.info, ...changes } },
-    volumes: volumes.map((one) => ({ ...one, move_count: (one.move_count ?? 0) + 1 })),
+    volumes: volumes.map((volume) => ({ ...volume, move_count: (volume.move_count ?? 0) + 1 })),
   };
 }
 

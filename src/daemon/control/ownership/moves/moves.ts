@@ -109,7 +109,7 @@ export class Moves {
     });
     nodes.onChange((nodeId) => {
       if (nodes.get(nodeId)?.healthy === true) return;
-      for (const one of this.#incoming.values()) if (one.from === nodeId) one.cancel("is down");
+      for (const move of this.#incoming.values()) if (move.from === nodeId) move.cancel("is down");
     });
   }
 
@@ -166,7 +166,7 @@ export class Moves {
       if (subject.sandbox?.info.status !== "STOPPED") return subject;
       return {
         ...subject,
-        volumes: subject.volumes.filter((one) => !later.includes(volumeKey(one))),
+        volumes: subject.volumes.filter((volume) => !later.includes(volumeKey(volume))),
       };
     };
     const { subject, nodeId: _nodeId, ...report } = await this.#move(read, order);
@@ -232,7 +232,7 @@ export class Moves {
     return this.#deps;
   }
 
-  isMoving = (disk: string): boolean => [...this.#outgoing].some((one) => one.hasDisk(disk));
+  isMoving = (disk: string): boolean => [...this.#outgoing].some((move) => move.hasDisk(disk));
 
   evacuation = (): Evacuation | undefined => this.#evacuator.status();
 
@@ -248,7 +248,7 @@ export class Moves {
   /** Interrupts all moves. The next daemon settles those that have a row. */
   async close(): Promise<void> {
     this.#closing.abort(new AppError("daemon_draining", "the daemon is stopping"));
-    for (const one of this.#incoming.values()) one.cancel("was interrupted");
+    for (const move of this.#incoming.values()) move.cancel("was interrupted");
     await Promise.allSettled(this.#working);
   }
 

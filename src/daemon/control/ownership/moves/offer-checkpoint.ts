@@ -42,7 +42,8 @@ export async function offerCheckpoint(deps: Deps, captured: Captured): Promise<O
   const { files = [], versions, rootfsDigest = "" } = exported ?? {};
   const offer = new Offer(deps);
   const exports: Pick<SandboxExport, "release">[] = [];
-  const release = () => Promise.allSettled(exports.splice(0).map((one) => one.release()));
+  const release = () =>
+    Promise.allSettled(exports.splice(0).map((sandboxExport) => sandboxExport.release()));
   const addImage = async (image: string): Promise<TransferFile[]> => {
     const path = volumes.imagePath(image);
     const made = await volumes.images

@@ -91,7 +91,7 @@ export class OutgoingMove {
     const { sandbox, volumes } = this.#first;
     return (
       sandbox?.info.sandbox_id === key ||
-      volumes.some((one) => this.#deps.volumes.imagePath(volumeKey(one)) === key)
+      volumes.some((volume) => this.#deps.volumes.imagePath(volumeKey(volume)) === key)
     );
   }
 
@@ -103,7 +103,7 @@ export class OutgoingMove {
   async #release(): Promise<void> {
     const held = [this.#offered, this.#exported];
     this.#offered = this.#exported = undefined;
-    for (const one of held) await one?.release();
+    for (const transfer of held) await transfer?.release();
   }
 
   async run(order: MoveOrder): Promise<MoveResult> {
@@ -177,8 +177,8 @@ export class OutgoingMove {
   #locked<T>(work: (subject: MoveSubject) => Promise<T>): Promise<T> {
     const checked = async (): Promise<T> => {
       const subject = this.#read();
-      const describe = (one: MoveSubject) =>
-        [identify(one).record_id, ...one.volumes.flatMap(imageNames)].join();
+      const describe = (subject: MoveSubject) =>
+        [identify(subject).record_id, ...subject.volumes.flatMap(imageNames)].join();
       if (describe(subject) === describe(this.#first)) return work(subject);
       throw new AppError("move_failed", `${identify(subject).label} has changed during its move`);
     };

@@ -95,7 +95,7 @@ export class OwnerRecords {
     const { absent = {}, removed = {} } = this.#deps.cluster.members.config() ?? {};
     const removal = Object.keys(absent)
       .map((peer) => removed[peer])
-      .find((one) => one?.node_id === nodeId);
+      .find((removal) => removal?.node_id === nodeId);
     return removal && Date.parse(removal.at);
   }
 
@@ -123,7 +123,8 @@ export class OwnerRecords {
   #isUnused(id: string, record: OwnerRecord, own: ReadonlySet<string>): boolean {
     const { nodes } = this.#deps;
     const { node_id, epoch, saved, saving } = record;
-    if (saved?.holders.some((one) => !isNodeHolder(one) || nodes.isMember(one))) return false;
+    if (saved?.holders.some((holder) => !isNodeHolder(holder) || nodes.isMember(holder)))
+      return false;
     if (node_id !== nodes.self) return !nodes.isMember(node_id);
     return !own.has(id) || (epoch === 0 && saving === undefined && saved === undefined);
   }

@@ -68,7 +68,9 @@ export function withRecipient(
 ): StoredTokens {
   const { holders = [] } = stored;
   const added = token_id === undefined ? { actor } : { actor, token_id };
-  if ([starter(info), ...holders].some((one) => recipientKey(one) === recipientKey(added)))
+  if (
+    [starter(info), ...holders].some((recipient) => recipientKey(recipient) === recipientKey(added))
+  )
     return stored;
   return { ...stored, holders: [...holders, added].slice(-MAX_RECIPIENTS) };
 }

@@ -136,7 +136,7 @@ export class MemoryAdmission {
   reclaimable = (): number => this.#deps.getReclaimer?.().reclaimableBytes() ?? 0;
 
   async #available(): Promise<number> {
-    if (this.#builds.size > 0) await Promise.all([...this.#builds].map((one) => one.sample()));
+    if (this.#builds.size > 0) await Promise.all([...this.#builds].map((build) => build.sample()));
     return this.#deps.available();
   }
 

@@ -134,7 +134,7 @@ export async function refreshSandboxes(context: SandboxContext): Promise<void> {
       await sandbox.record(...(await explainSighting(context, info, sightings.get(id))));
     });
   }
-  await Promise.all(registry.all().flatMap((one) => (one.isUnsaved ? one.save() : [])));
+  await Promise.all(registry.all().flatMap((sandbox) => (sandbox.isUnsaved ? sandbox.save() : [])));
   await registry.compareRefs();
 }
 
@@ -142,7 +142,10 @@ export async function refreshSandboxes(context: SandboxContext): Promise<void> {
 export async function recoverSandboxes(context: SandboxContext): Promise<void> {
   const { registry, driver, log } = context;
   const sightings = await surveyHost(context);
-  for (const id of new Set([...registry.listed().map((one) => one.id), ...sightings.keys()])) {
+  for (const id of new Set([
+    ...registry.listed().map((sandbox) => sandbox.id),
+    ...sightings.keys(),
+  ])) {
     // An error with one sandbox must affect neither the others nor the node's start.
     await recoverSandbox(context, id, sightings.get(id)).catch((error: unknown) => {
       log.error("the sandbox could not be recovered", { sandbox_id: id, reason: errorText(error) });

@@ -44,9 +44,9 @@ export class SandboxSleep implements Reclaimer {
       return falling.length > 0;
     }
     const chosen: Sandbox[] = [];
-    for (const one of this.#listIdle()) {
-      if (bytes > 0) chosen.push(one.sandbox);
-      bytes -= one.bytes;
+    for (const sleeper of this.#listIdle()) {
+      if (bytes > 0) chosen.push(sleeper.sandbox);
+      bytes -= sleeper.bytes;
     }
     const attempts = chosen.map(async (sandbox) => {
       await this.#attempt(sandbox, MIN_IDLE_MS).catch((error: unknown) => {

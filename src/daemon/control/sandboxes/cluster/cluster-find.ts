@@ -66,7 +66,7 @@ export async function findInCluster(
     try {
       const { location: found, candidates: more = [] } = await findOn(nodeId, key);
       for (const candidate of more) candidates.add(candidate);
-      const isNew = !locations.some((one) => one.nodeId === found?.nodeId);
+      const isNew = !locations.some((location) => location.nodeId === found?.nodeId);
       if (found !== undefined && isNew && nodeIds.includes(found.nodeId)) locations.push(found);
     } catch (error) {
       unanswered.push({ node_id: nodeId, reason: errorText(error) });
@@ -87,9 +87,12 @@ export async function findInCluster(
   // A former owner reports its copy until it has learned that the move was committed.
   const isOutdated = ({ sandboxId, moveCount = 0 }: SandboxLocation): boolean =>
     locations.some(
-      (one) => !one.isEnded && one.sandboxId === sandboxId && (one.moveCount ?? 0) > moveCount,
+      (location) =>
+        !location.isEnded &&
+        location.sandboxId === sandboxId &&
+        (location.moveCount ?? 0) > moveCount,
     );
-  const live = locations.filter((one) => !one.isEnded && !isOutdated(one));
+  const live = locations.filter((location) => !location.isEnded && !isOutdated(location));
   if (live.length > 1) {
     const duplicates = live.map(({ nodeId, sandboxId }) => ({
       node_id: nodeId,

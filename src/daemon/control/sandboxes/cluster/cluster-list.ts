@@ -45,8 +45,8 @@ function estimateEnd(deps: ClusterListDeps, filter: SandboxFilter, count: number
   const matches = sandboxMatcher(filter);
   const after = filter.next_token === undefined ? undefined : parsePosition(filter.next_token);
   let [found, seen] = [0, 0];
-  for (const one of deps.inventory.inOrder(after, filter.oldest_first === true)) {
-    if (matches(one) && ++found === count) return formatPosition(toPosition(one));
+  for (const summary of deps.inventory.inOrder(after, filter.oldest_first === true)) {
+    if (matches(summary) && ++found === count) return formatPosition(toPosition(summary));
     if (++seen > count * MAX_SKIPPED) break;
   }
   return undefined;
@@ -67,9 +67,10 @@ function withCount(
     filter.oldest_first === true,
   );
   let following = 0;
-  for (const one of later) {
-    const isListed = one.status !== "DELETED" && one.node_id === (filter.node ?? one.node_id);
-    if (isListed && matches(one) && ++following === max) break;
+  for (const summary of later) {
+    const isListed =
+      summary.status !== "DELETED" && summary.node_id === (filter.node ?? summary.node_id);
+    if (isListed && matches(summary) && ++following === max) break;
   }
   return { ...page, following };
 }
@@ -83,9 +84,9 @@ export function ownIdsInRange(
   const isInRange = sandboxMatcher(until === undefined ? {} : { until, oldest_first });
   const after = next_token === undefined ? undefined : parsePosition(next_token);
   const ids: string[] = [];
-  for (const one of inventory.ownInOrder(after, oldest_first)) {
-    if (!isInRange(one)) break;
-    ids.push(one.sandbox_id);
+  for (const summary of inventory.ownInOrder(after, oldest_first)) {
+    if (!isInRange(summary)) break;
+    ids.push(summary.sandbox_id);
   }
   return ids;
 }
@@ -108,16 +109,20 @@ async function readNode(
 }
 
 /** Describes a sandbox of a lost node, and says what its checkpoint allows. */
-function toLost(deps: ClusterListDeps, one: SandboxSummary, why: string): SandboxInfo {
-  const info = { ...toSandboxInfo(one), unreachable: true, note: `${why}; it was ${one.status}` };
-  const record = deps.inventory.saved.get(itemRecordId(one));
+function toLost(deps: ClusterListDeps, sandbox: SandboxSummary, why: string): SandboxInfo {
+  const info = {
+    ...toSandboxInfo(sandbox),
+    unreachable: true,
+    note: `${why}; it was ${sandbox.status}`,
+  };
+  const record = deps.inventory.saved.get(itemRecordId(sandbox));
   if (record?.saved === undefined) return info;
   const { taken_at, is_current, holders } = record.saved;
-  const recover = `templatecenter sandbox recover ${one.sandbox_id} --accept-data-loss`;
+  const recover = `templatecenter sandbox recover ${sandbox.sandbox_id} --accept-data-loss`;
   const next = mayTakeOver(record)
     ? "its next use continues it on another node that fits"
     : `\`${recover}\` continues it from its checkpoint of ${taken_at}`;
-  const bound = deps.whyBound(one);
+  const bound = deps.whyBound(sandbox);
   const advice = bound === undefined ? next : `it cannot continue on another node: ${bound}`;
   return {
     ...info,
@@ -130,7 +135,7 @@ const listUnreachable = (deps: ClusterListDeps, nodeId: string, filter: SandboxF
   deps.inventory
     .sandboxes(nodeId)
     .filter(sandboxMatcher(filter))
-    .map((one) => toLost(deps, one, `its node ${nodeId} does not respond`));
+    .map((sandbox) => toLost(deps, sandbox, `its node ${nodeId} does not respond`));
 
 /** Lists the sandboxes of which only checkpoints are left, and which no inventory has. */
 function listOwnerless(deps: ClusterListDeps, filter: SandboxFilter): SandboxInfo[] {
@@ -157,8 +162,8 @@ export function listSummaries(
     ...listOwnerless(deps, filter),
   ];
   const existing = candidates.filter(({ status }) => status !== "DELETED");
-  return withoutMoved(existing, (one) => one.sandbox_id).filter(
-    (one) => one.node_id === (filter.node ?? one.node_id) && matches(one),
+  return withoutMoved(existing, (summary) => summary.sandbox_id).filter(
+    (summary) => summary.node_id === (filter.node ?? summary.node_id) && matches(summary),
   );
 }
 
@@ -192,7 +197,7 @@ export async function listCluster(
   const isShort = until !== undefined && first.length < count;
   const rest = isShort ? await read({ ...filter, next_token: until }, count - first.length) : [];
   const found = selectSandboxes(
-    withoutMoved([...first, ...rest], (one) => one.sandbox_id),
+    withoutMoved([...first, ...rest], (sandbox) => sandbox.sandbox_id),
     filter,
   );
   const page = count_up_to === undefined ? found : withCount(deps, found, filter, count_up_to);

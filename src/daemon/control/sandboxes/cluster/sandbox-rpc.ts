@@ -155,7 +155,7 @@ export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "member
 function fitIntoFrame(page: SandboxPage): SandboxPage {
   let characters = 0;
   const first = page.items.findIndex(
-    (one) => (characters += JSON.stringify(one).length) > MAX_PAGE_CHARACTERS,
+    (sandbox) => (characters += JSON.stringify(sandbox).length) > MAX_PAGE_CHARACTERS,
   );
   return first < 0 ? page : firstOfPage(page, Math.max(1, first));
 }
@@ -164,10 +164,10 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes, inventory } = deps;
   const claims = createInventoryClaims(deps);
   const wasReported = trackReportedIds(inventory);
-  const whyBound = (one: SandboxSummary): string | undefined => {
-    const template = deps.records.get("template", one.template_id);
+  const whyBound = (sandbox: SandboxSummary): string | undefined => {
+    const template = deps.records.get("template", sandbox.template_id);
     return whyBoundToNode(
-      { ...one, ...architectureField(template?.request) },
+      { ...sandbox, ...architectureField(template?.request) },
       templateScope(template),
       () => nodes.all(),
     );

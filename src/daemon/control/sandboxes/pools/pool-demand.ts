@@ -164,7 +164,9 @@ export class PoolDemand {
     if (kind.snapshot.snapshotId === undefined) this.#noteRecent(kind);
     kind.starts++;
     this.#expire(kind, DEMAND_MS, () => kind.starts--);
-    const known = [...kind.periods].find((one) => Math.abs(began - one.began) < BURST.withinMs);
+    const known = [...kind.periods].find(
+      (period) => Math.abs(began - period.began) < BURST.withinMs,
+    );
     const period = known ?? { began, starts: 0 };
     period.starts++;
     if (known !== undefined) return;
@@ -209,7 +211,7 @@ export class PoolDemand {
     if (poolSize !== "auto" && kind.starts > 0) return poolSize;
     const least = this.#findLeastSize(kind);
     const { perKind, perNode, forBursts } = findWarmPoolLimits(cpuCount);
-    const others = [...this.#kinds.values()].filter((one) => one !== kind);
+    const others = [...this.#kinds.values()].filter((other) => other !== kind);
     const sumOfOthers = (most: number) =>
       others.reduce((sum, { size }) => sum + Math.min(size, most), 0);
     const steady = Math.min(

@@ -80,13 +80,13 @@ export class EndedSandboxes {
 
   /** Newest first. */
   list(): readonly SandboxInfo[] {
-    const all = [...this.#recordBytes.keys()].filter((one) => !this.#isOld(one));
+    const all = [...this.#recordBytes.keys()].filter((key) => !this.#isOld(key));
     return all.sort(newestFirst).map(({ info }) => info);
   }
 
   /** Finds a sandbox of `list` by its id, or the newest one with that name. */
   find(idOrName: string, isWanted: (info: SandboxInfo) => boolean): SandboxInfo | undefined {
-    const named = this.#names.list(idOrName).filter((one) => !this.#isOld(one));
+    const named = this.#names.list(idOrName).filter((name) => !this.#isOld(name));
     const infos = named.sort(newestFirst).map(({ info }) => info);
     return findSandbox(infos.filter(isWanted), idOrName);
   }
@@ -125,27 +125,28 @@ export class EndedSandboxes {
     this.#keptLogs.delete(id);
   }
 
-  #add(one: Ended): void {
-    const { sandbox_id: id, project } = one.info;
+  #add(ended: Ended): void {
+    const { sandbox_id: id, project } = ended.info;
     const earlier = this.#kept.get(id);
     if (earlier !== undefined) this.#drop(earlier);
     this.#dropped.delete(id);
-    const bytes = Buffer.byteLength(JSON.stringify(one.info));
-    this.#recordBytes.set(one, bytes);
+    const bytes = Buffer.byteLength(JSON.stringify(ended.info));
+    this.#recordBytes.set(ended, bytes);
     this.#allRecordBytes += bytes;
-    this.#names.set(one, one.info);
-    for (const { value } of this.#kept.set(project, id, one)) this.#drop(value);
-    if (one.logBytes === 0) return;
-    for (const { value } of this.#withLogs.set(project, id, one, one.logBytes)) this.#drop(value);
+    this.#names.set(ended, ended.info);
+    for (const { value } of this.#kept.set(project, id, ended)) this.#drop(value);
+    if (ended.logBytes === 0) return;
+    for (const { value } of this.#withLogs.set(project, id, ended, ended.logBytes))
+      this.#drop(value);
   }
 
-  #drop(one: Ended): void {
-    const { sandbox_id: id } = one.info;
+  #drop(ended: Ended): void {
+    const { sandbox_id: id } = ended.info;
     this.#kept.delete(id);
     this.#withLogs.delete(id);
-    this.#names.delete(one);
-    this.#allRecordBytes -= this.#recordBytes.get(one) ?? 0;
-    this.#recordBytes.delete(one);
+    this.#names.delete(ended);
+    this.#allRecordBytes -= this.#recordBytes.get(ended) ?? 0;
+    this.#recordBytes.delete(ended);
     this.#dropped.add(id);
   }
 
@@ -153,9 +154,10 @@ export class EndedSandboxes {
   #dropLargest(): void {
     const { each, total } = LIMITS.endedRecordsBytes;
     if (this.#allRecordBytes <= Math.min(each, total)) return;
-    const getBytes = (one: Ended) => this.#recordBytes.get(one) ?? 0;
+    const getBytes = (ended: Ended) => this.#recordBytes.get(ended) ?? 0;
     const all = [...this.#recordBytes.keys()].sort((a, b) => getBytes(b) - getBytes(a));
-    for (const one of findSurplus(all, RECORDS_AFTER_TRIM, getProject, getBytes)) this.#drop(one);
+    for (const ended of findSurplus(all, RECORDS_AFTER_TRIM, getProject, getBytes))
+      this.#drop(ended);
   }
 
   /** Gives the record's row, for the write that deletes the sandbox's own row. */
@@ -168,9 +170,9 @@ export class EndedSandboxes {
    * Removes the oldest records above the limits. If the disk is full, the next start removes them.
    */
   async trim(): Promise<void> {
-    for (const one of this.#recordBytes.keys()) {
-      if (!this.#isOld(one)) break;
-      this.#drop(one);
+    for (const key of this.#recordBytes.keys()) {
+      if (!this.#isOld(key)) break;
+      this.#drop(key);
     }
     this.#dropLargest();
     if (this.#dropped.size === 0) return;
@@ -185,8 +187,8 @@ export class EndedSandboxes {
     }
   }
 
-  #isOld(one: Ended): boolean {
-    return this.#deps.clock.now() - Date.parse(endedAt(one)) > LIMITS.endedSandboxMs;
+  #isOld(ended: Ended): boolean {
+    return this.#deps.clock.now() - Date.parse(endedAt(ended)) > LIMITS.endedSandboxMs;
   }
 
   #path(sandboxId: string): string {

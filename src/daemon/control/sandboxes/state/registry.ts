@@ -66,7 +66,7 @@ export class SandboxRegistry implements SandboxParent {
 
   /** Lists the sandboxes that name one of this sandbox's volumes. */
   listSharing = (info: SandboxInfo): SandboxInfo[] =>
-    this.listed(this.byVolume.listSharing(info)).map((one) => one.info);
+    this.listed(this.byVolume.listSharing(info)).map((sandbox) => sandbox.info);
 
   /** Finds a listed sandbox. */
   find(idOrName: string): Sandbox | undefined {
