@@ -1,6 +1,11 @@
 /* Lets the host serve one port of the guest's loopback. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "accept.h"
+#include "environment.h"
+#include "link.h"
+#include "payload.h"
+#include "protocol.h"
+#include "streams.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>

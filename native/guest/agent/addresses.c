@@ -1,7 +1,7 @@
 /* Changes the guest's addresses and routes. The card can get the address of a private network,
  * because programs announce the address of eth0 or of the default route to their peers. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "addresses.h"
 #include <errno.h>
 #include <net/if.h>
 #include <netinet/in.h>

@@ -4,7 +4,12 @@
  * outlasts a lost connection, a restart of the daemon, a pause and a move.
  */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "attachments.h"
+#include "link.h"
+#include "payload.h"
+#include "protocol.h"
+#include "streams.h"
+#include "timing.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

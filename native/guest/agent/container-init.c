@@ -2,10 +2,11 @@
  * the command's code. The agent's program starts anew for this, so that the container's user can
  * look at process 1 without seeing the agent's memory. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "container-init.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

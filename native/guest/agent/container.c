@@ -5,7 +5,12 @@
  */
 #define _GNU_SOURCE
 #include "../mounts.h"
-#include "agent.h"
+#include "container.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "payload.h"
+#include "protocol.h"
+#include "streams.h"
 #include <sched.h>
 #include <signal.h>
 #include <sys/mount.h>
@@ -26,21 +31,6 @@ int cgroup_fd = -1;
 static int container_fd = -1;
 /* The last number that the main process's namespace had given out when the container began. */
 static int last_pid;
-
-int write_at(int folder, const char *name, const char *text) {
-  int fd = openat(folder, name, O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return errno;
-  int error = write(fd, text, strlen(text)) < 0 ? errno : 0;
-  close(fd);
-  return error;
-}
-
-void read_at(int folder, const char *name, char *text, size_t size) {
-  int fd = openat(folder, name, O_RDONLY | O_CLOEXEC);
-  ssize_t length = fd < 0 ? 0 : read(fd, text, size - 1);
-  if (fd >= 0) close(fd);
-  text[length < 0 ? 0 : length] = 0;
-}
 
 /* The group gets all of the kernel's controllers, which systemd and container engines pass on. */
 static void make_group(void) {

@@ -1,7 +1,10 @@
 /* A helper that passes datagrams between one stream of the host and a UDP port. Each flow, which is
  * one client, has a socket of its own, so that the server can tell its clients apart. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "datagrams.h"
+#include "descriptors.h"
+#include "helpers.h"
+#include "sockets.h"
 #include <errno.h>
 #include <netinet/in.h>
 #include <sys/epoll.h>

@@ -2,10 +2,19 @@
  * file's handle in ext4, so whichever guest has the volume next can continue. Nothing is cached. */
 #define _GNU_SOURCE
 #include "../mounts.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "export.h"
+#include "helpers.h"
+#include "link.h"
+#include "payload.h"
+#include "protocol.h"
 #include "session.h"
+#include "streams.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>

@@ -1,11 +1,13 @@
 /* Finds out from /proc which processes use a file. FUSE does not tell its server about mmap. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "environment.h"
 #include "file-users.h"
+#include "helpers.h"
 #include "words.h"
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,7 +1,17 @@
 /* Files and folders. What may take long runs in a process of its own. */
 #define _GNU_SOURCE
-#include "agent.h"
 #include "../replacement.h"
+#include "container.h"
+#include "files.h"
+#include "helpers.h"
+#include "link.h"
+#include "payload.h"
+#include "processes.h"
+#include "protocol.h"
+#include "root.h"
+#include "size.h"
+#include "streams.h"
+#include "uploads.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -17,15 +27,6 @@
 
 /* Flags of OPEN. */
 enum { FOR_WRITING = 1, AT_END = 2, ONLY_NEW = 4, WHOLE = 8 };
-
-int finish_upload(struct replacement *file) {
-  return finish_replacement(file, (struct timespec){.tv_nsec = UTIME_NOW});
-}
-
-void close_upload(struct replacement *file) {
-  close_replacement(file);
-  free(file);
-}
 
 /* Refuses with EXDEV what could block the agent: a client's folder, and a copy into the target. The
  * host then runs copy-files. */

@@ -1,8 +1,8 @@
 /* Saves round trips while a program creates many files. The client sends a summary of the folder
  * with each new file, which answers the two requests that precede the next: for the folder's
  * attributes, and for the new name. */
-#include "agent.h"
 #include "folder-cache.h"
+#include "timing.h"
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>

@@ -2,9 +2,14 @@
  * changes: both may wait for responses to other requests. */
 #define _GNU_SOURCE
 #include "../mounts.h"
-#include "agent.h"
+#include "descriptors.h"
+#include "environment.h"
 #include "file-users.h"
+#include "folder-mount.h"
+#include "folder-notices.h"
 #include "fuse.h"
+#include "helpers.h"
+#include "payload.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>

@@ -1,8 +1,8 @@
 /* Applies a client's notices of changes. A helper does that, because each may wait for responses. */
 #define _GNU_SOURCE
 #include "../mounts.h"
-#include "agent.h"
 #include "file-users.h"
+#include "folder-notices.h"
 #include "fuse.h"
 #include <stdlib.h>
 #include <sys/syscall.h>

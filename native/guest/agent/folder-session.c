@@ -1,10 +1,14 @@
 /* Knows which locks and mappings a mount's programs rely on, and gives errors once the server has
  * lost them. A request that waits for a lock is repeated from here, so it occupies no server. */
 #define _GNU_SOURCE
-#include "agent.h"
 #include "file-users.h"
 #include "folder-session.h"
+#include "link.h"
+#include "log.h"
+#include "payload.h"
+#include "protocol.h"
 #include "split-appends.h"
+#include "timing.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

@@ -2,8 +2,9 @@
 #ifndef FOLDER_SESSION_H
 #define FOLDER_SESSION_H
 
-#include "agent.h"
+#include "payload.h"
 #include "session-protocol.h"
+#include <stddef.h>
 
 /* POSIX_LOCKS and FLOCK_LOCKS in the response to INIT. */
 enum { LOCK_FEATURES = 1 << 1 | 1 << 10 };

@@ -1,12 +1,22 @@
 /* Folders that a client serves: FUSE mounts whose requests travel over the link. A request is kept
  * until its response, so that the client's next connection gets it again. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "descriptors.h"
+#include "environment.h"
 #include "folder-cache.h"
+#include "folder-mount.h"
 #include "folder-session.h"
+#include "folders.h"
+#include "link.h"
+#include "payload.h"
+#include "pipe-relays.h"
+#include "protocol.h"
 #include "split-appends.h"
+#include "streams.h"
+#include "timing.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,7 +42,6 @@ static struct folder {
   int is_lost;                  /* requests fail at once */
   struct folder_session session;
 } folders[MAX_FOLDERS];
-int folder_count;
 
 static int is_attached(const struct folder *folder) {
   struct stream *one = find_stream(folder->stream_id);

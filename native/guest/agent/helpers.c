@@ -1,7 +1,12 @@
 /* Processes for work that may wait for a client's folder. The agent must never wait for such a
  * folder itself, because the responses pass through it. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "helpers.h"
+#include "link.h"
+#include "protocol.h"
+#include "streams.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>

@@ -7,7 +7,15 @@
  */
 #define _GNU_SOURCE
 #include "../mounts.h"
-#include "agent.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "helpers.h"
+#include "hold.h"
+#include "link.h"
+#include "payload.h"
+#include "protocol.h"
+#include "reseed.h"
+#include "timing.h"
 #include <sched.h>
 #include <signal.h>
 #include <stdlib.h>

@@ -2,6 +2,8 @@
  * also while the client restarts. Descriptor 3 has the requests. In each, the client replaces the
  * user with its own pid, and the group with its descriptor of the file. */
 #define _GNU_SOURCE
+#include "host-locks.h"
+#include "payload.h"
 #include "session.h"
 #include <errno.h>
 #include <fcntl.h>

@@ -7,7 +7,11 @@
  * command would hide a container's limits, and get in the way of systemd and container engines.
  */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "kill.h"
+#include "streams.h"
+#include "timing.h"
 #include <dirent.h>
 #include <fcntl.h>
 #include <signal.h>

@@ -3,7 +3,12 @@
  * its pipes: a `tee` that passes on the last lines, or a server that never closes them.
  */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "late-output.h"
+#include "pipe-relays.h"
+#include "protocol.h"
+#include "streams.h"
+#include "timing.h"
+#include <poll.h>
 #include <sys/ioctl.h>
 #include <sys/wait.h>
 

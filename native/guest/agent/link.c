@@ -1,7 +1,11 @@
 /* The link to the host: a virtio serial port, or any other descriptor that carries bytes. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "environment.h"
+#include "link.h"
+#include "payload.h"
+#include "protocol.h"
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -10,12 +14,36 @@
 enum { ROOM_BYTES = 131072, OUT_BYTES = 4 * 1024 * 1024 };
 /* Input that is handled before the streams get their turn. A serial port gives a page at a time. */
 enum { READ_BYTES = 131072 };
+/* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
+enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 
-int link_fd;
+int link_fd, host_is_there;
+static struct link_listener listener;
 static uint8_t in[MARK_BYTES + HEAD_BYTES + FRAME_BYTES];
 static size_t in_bytes;
 static uint8_t *out;
 static size_t out_from, out_to, out_size;
+
+static void host_arrived(void) {
+  if (host_is_there) return;
+  host_is_there = 1;
+  fcntl(link_fd, F_SETFL, O_NONBLOCK);
+}
+
+/* From now on SIGIO tells when a host comes. Until then, poll would report its absence at once. */
+void host_left(void) {
+  if (!is_in_guest) exit(0);
+  if (host_is_there) listener.on_lost_host();
+  host_is_there = 0;
+  fcntl(link_fd, F_SETFL, O_NONBLOCK | O_ASYNC);
+}
+
+void link_listen(struct link_listener given) { listener = given; }
+
+size_t share_of_turn(int ready) {
+  size_t share = TURN_BYTES / (ready ? ready : 1);
+  return share < MIN_SHARE_BYTES ? MIN_SHARE_BYTES : share;
+}
 
 int link_has_room(void) { return out_to - out_from < ROOM_BYTES; }
 int link_is_idle(void) { return out_from == out_to; }
@@ -96,7 +124,7 @@ static void handle_input(size_t known) {
     /* Not from our host: wait for a mark. */
     if (head[0] > FRAME_BYTES) { from = in_bytes; break; }
     if (in_bytes - from < HEAD_BYTES + head[0]) break;
-    handle_frame(head[1], head[2], in + from + HEAD_BYTES, head[0]);
+    listener.on_frame(head[1], head[2], in + from + HEAD_BYTES, head[0]);
     from += HEAD_BYTES + head[0];
   }
   /* musl would move the bytes onto themselves, one at a time. */

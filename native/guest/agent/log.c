@@ -1,7 +1,11 @@
 /* The output of the sandbox's command, and what the kernel reports. The last part is kept, so that
  * a host that was away, or starts a copy of this guest, gets it as well. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "descriptors.h"
+#include "link.h"
+#include "log.h"
+#include "protocol.h"
+#include "timing.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>

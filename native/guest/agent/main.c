@@ -5,165 +5,46 @@
  * ends with its host.
  */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "accept.h"
+#include "addresses.h"
+#include "attachments.h"
+#include "container-init.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "folders.h"
+#include "helpers.h"
+#include "hold.h"
+#include "host-locks.h"
+#include "kill.h"
+#include "late-output.h"
+#include "link.h"
+#include "log.h"
+#include "networks.h"
+#include "processes.h"
+#include "protocol.h"
+#include "reaper.h"
+#include "requests.h"
+#include "reseed.h"
+#include "root.h"
+#include "streams.h"
+#include "timing.h"
 #include <fcntl.h>
-#include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/io.h>
-#include <sys/ioctl.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <termios.h>
-#include <time.h>
 #include <unistd.h>
 
-/* Increases when the host can ask for more. */
-enum { PROTOCOL = 7, MAX_STREAMS = 2000, LAST_WORDS_MS = 3000 };
-/* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
-enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
+enum { MAX_STREAMS = 2000, LAST_WORDS_MS = 3000 };
 
-int is_in_guest, is_init, host_is_there, tools_fd = -1, identity_fd = -1, proc_fd = -1;
-/* The host answers the end of the command with FORGET. A command may end while the host still sends
- * the requests of its start, and a host that writes to an ended VM loses what it has not read. */
-static int host_confirms_end;
 static struct pollfd polled[4 + 3 * MAX_STREAMS + MAX_NETWORKS + MAX_FOLDERS];
-/* The start of a payload that is too long for a frame, or that contains the mark. */
-static uint8_t parts[8 * FRAME_BYTES];
-static size_t parts_bytes;
-
-uint32_t read_u32(struct reader *from) {
-  uint32_t number = 0;
-  if (from->end - from->at < 4) from->at = from->end;
-  else memcpy(&number, from->at, 4), from->at += 4;
-  return number;
-}
-
-uint64_t read_u64(struct reader *from) {
-  uint64_t low = read_u32(from);
-  return low | (uint64_t)read_u32(from) << 32;
-}
-
-char *read_text(struct reader *from) {
-  uint8_t *end = memchr(from->at, 0, from->end - from->at);
-  if (!end) return from->at = from->end, "";
-  char *text = (char *)from->at;
-  from->at = end + 1;
-  return text;
-}
-
-void host_arrived(void) {
-  if (host_is_there) return;
-  host_is_there = 1;
-  fcntl(link_fd, F_SETFL, O_NONBLOCK);
-}
-
-/* From now on SIGIO tells when a host comes. Until then, poll would report its absence at once. */
-void host_left(void) {
-  if (!is_in_guest) exit(0);
-  if (host_is_there) leave_host();
-  host_is_there = 0;
-  fcntl(link_fd, F_SETFL, O_NONBLOCK | O_ASYNC);
-}
-
-static void welcome(struct reader from) {
-  uint64_t session = read_u64(&from), log = read_u64(&from);
-  uint8_t answer[12];
-  uint32_t protocol = PROTOCOL;
-  leave_host();
-  link_reset();
-  memcpy(answer, &session, 8);
-  memcpy(answer + 8, &protocol, 4);
-  send_frame(WELCOME, 0, answer, sizeof answer);
-  list_processes();
-  send_frame(LISTED, 0, 0, 0);
-  log_seek(log);
-}
-
-static void resize(struct stream *one, struct reader from) {
-  uint32_t columns = read_u32(&from), rows = read_u32(&from);
-  struct winsize size = {rows, columns, 0, 0};
-  if (one->input >= 0) ioctl(one->input, TIOCSWINSZ, &size);
-}
-
-/* Only SIGKILL goes to all descendants. */
-enum signal_target { TO_PROCESS, TO_GROUP, TO_DESCENDANTS };
-
-static void send_signal(struct stream *one, struct reader from) {
-  int number = read_u32(&from), target = read_u32(&from);
-  if (target == TO_DESCENDANTS) kill_command(one);
-  else if (!one->exited && one->pid > 0) {
-    /* Other members of a group may still handle the signal, and get the whole time for their output. */
-    one->sent_signal = target == TO_GROUP && number != SIGKILL ? 0 : number;
-    kill(target == TO_GROUP ? -one->pid : one->pid, number);
-  }
-}
-
-void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) {
-  if (type == HELLO) parts_bytes = 0;
-  if (type == PART || parts_bytes) {
-    if (bytes > sizeof parts - parts_bytes) bytes = sizeof parts - parts_bytes;
-    memcpy(parts + parts_bytes, payload, bytes);
-    parts_bytes += bytes;
-    if (type == PART) return;
-    payload = parts, bytes = parts_bytes, parts_bytes = 0;
-  }
-  struct reader from = {payload, payload + bytes};
-  struct stream *one = id ? find_stream(id) : 0;
-  switch (type) {
-  case HELLO: cancel_hold(); welcome(from); return;
-  case RENEW: cancel_hold(); renew(from); return;
-  case HOLD: request_hold(id, from); return;
-  case KILL_LEFTOVERS: kill_leftovers(read_u32(&from)); return;
-  case CLOCK: tell_time(id); return;
-  case ADJUST: adjust_clock(from); return;
-  case LOG_TAKEN:
-    log_taken(read_u64(&from));
-    if (from.at < from.end) log_blocks = read_u32(&from);
-    return;
-  case ENTER_ROOT: host_confirms_end = 1; send_number(DONE, id, enter_root()); return;
-  case MOUNT: send_number(DONE, id, mount_for_host(from)); return;
-  case LIMIT: send_number(DONE, id, set_limits(from)); return;
-  case RELEASE: release_attachment(from); return;
-  case WATCH: watch(id, from); return;
-  case NETWORKS: set_networks(id, from); return;
-  }
-  if (!one) {
-    if (type == START) start_process(id, from);
-    else if (type == ATTACH) attach(id, from);
-    else if (type == OPEN) open_file(id, from);
-    else if (type == DIAL) dial(id, from);
-    else if (type == ACCEPT) await_connection(id, from);
-    else if (type == FILE_WORK) file_work(id, from);
-    else if (type == FOLDER) attach_folder(id, from);
-    else if (type == EXPORT) export_folder(id, from);
-    return;
-  }
-  switch (type) {
-  case INPUT: take_input(one, payload, bytes); break;
-  case INPUT_END: one->input_ends |= 1; write_input(one); break;
-  case CREDIT:
-    one->credit += read_u32(&from);
-    /* Credit may cross the report of the end. A program in the background would then wait for more. */
-    if (!(one->flags & IS_OVER)) one->flags &= ~IS_UNHEARD;
-    break;
-  case CONFIRM: confirm_output(one, read_u64(&from)); break;
-  case SIGNAL: send_signal(one, from); break;
-  case RESIZE: resize(one, from); break;
-  case MESSAGE:
-    if (one->kind == NETWORK_STREAM) take_packet(payload, bytes);
-    else take_response(id, payload, bytes);
-    break;
-  case FORGET:
-    if (one->kind == PROCESS_STREAM) one->flags |= IS_UNHEARD;
-    else remove_stream(one);
-  }
-}
 
 static void connected(struct stream *one) {
   int error = 0;
@@ -178,10 +59,6 @@ static void connected(struct stream *one) {
 
 static int awaits_report(const struct stream *one) {
   return one->report >= 0 && (one->connecting || one->kind == WRITE_STREAM);
-}
-
-void shorten_timeout(int *timeout_ms, long to_ms) {
-  if (*timeout_ms < 0 || *timeout_ms > to_ms) *timeout_ms = to_ms < INT_MAX ? to_ms : INT_MAX;
 }
 
 /* Shortens the timeout to the end of the pause. */
@@ -214,12 +91,6 @@ static int poll_streams(int count, int *timeout_ms) {
   return count;
 }
 
-/* Divides a turn's output evenly, so that many busy streams neither overfill the link nor starve. */
-size_t share_of_turn(int ready) {
-  size_t share = TURN_BYTES / (ready ? ready : 1);
-  return share < MIN_SHARE_BYTES ? MIN_SHARE_BYTES : share;
-}
-
 static size_t output_share(int count) {
   int ready = 0;
   for (int at = 4; at < count; at += 3) ready += !!polled[at + 1].revents + !!polled[at + 2].revents;
@@ -248,12 +119,6 @@ static void serve_streams(int count) {
     }
     one = next;
   }
-}
-
-long now_ms(void) {
-  struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
-  return now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
 /* The sandbox ends with its command, as soon as the host has its last words. */
@@ -324,6 +189,7 @@ int main(int count, char **words) {
   if (link_fd < 0) return perror(words[1]), 1;
   fcntl(link_fd, F_SETFD, FD_CLOEXEC);
   unblock(link_fd);
+  link_listen((struct link_listener){handle_frame, leave_host});
   is_in_guest = count > 1;
   is_init = getpid() == 1;
   int signal_fd = open_signals();

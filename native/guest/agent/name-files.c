@@ -1,6 +1,8 @@
 /* Keeps the names of private networks in /etc/hosts, /etc/resolv.conf and the name server's files. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "addresses.h"
+#include "environment.h"
+#include "name-files.h"
 #include "names.h"
 #include <arpa/inet.h>
 #include <errno.h>
@@ -20,15 +22,6 @@ static char *hosts;
 static int has_table, has_server;
 
 static int starts_with(const char *text, const char *start) { return !strncmp(text, start, strlen(start)); }
-
-char *read_identity(const char *name) {
-  struct stat found;
-  int fd = openat(identity_fd, name, O_RDONLY | O_CLOEXEC);
-  char *text = fstat(fd, &found) ? 0 : calloc(1, found.st_size + 1);
-  if (text) (void)!read(fd, text, found.st_size);
-  close(fd);
-  return text;
-}
 
 /* Atomic, and only for files that are not mounted. Returns an error number, or 0. */
 static int replace_file(const char *name, const char *text) {

@@ -1,13 +1,15 @@
 /* Receives DNS queries by UDP and TCP, and forwards those about other names. Forwarded queries
  * leave the guest like those of any program, so the sandbox's network rules apply to them. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "environment.h"
+#include "helpers.h"
 #include "names.h"
 #include "words.h"
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/ip.h>
 #include <netinet/udp.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,7 +2,7 @@
  * port 53 of all addresses. A BPF program gives them what is sent to 127.0.0.11:53. Unlike a NAT
  * rule, it needs no modules, and survives a program that flushes the firewall. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "environment.h"
 #include "names.h"
 #include <errno.h>
 #include <fcntl.h>

@@ -13,9 +13,6 @@
 #define UPSTREAM_FILE "upstream.conf"
 enum { SERVER_ADDRESS = 0x7f00000b, DNS_PORT = 53, DNS_HEAD_BYTES = 12, MAX_MESSAGE_BYTES = 65535 };
 
-/* name-files.c: returns allocated text, or 0. */
-char *read_identity(const char *name);
-
 /* name-server.c: returns an error number, or 0. */
 int start_name_server(void);
 

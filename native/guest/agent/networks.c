@@ -1,11 +1,19 @@
 /* Private networks: a tun device for each, whose packets travel over the link. The devices outlast
  * any host, and so do connections. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "addresses.h"
+#include "environment.h"
+#include "link.h"
+#include "name-files.h"
+#include "networks.h"
+#include "payload.h"
+#include "protocol.h"
+#include "streams.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>

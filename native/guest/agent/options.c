@@ -1,6 +1,8 @@
 /* Mounts and limits that the user has chosen for the sandbox. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "environment.h"
+#include "options.h"
+#include "payload.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/mount.h>

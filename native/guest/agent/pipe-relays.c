@@ -2,8 +2,14 @@
  * sends a file of that folder into a pipe holds the pipe's lock until the client responds. Any use of
  * the pipe waits for that lock, also with O_NONBLOCK, and the response would never be passed on. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "descriptors.h"
+#include "helpers.h"
+#include "log.h"
+#include "pipe-relays.h"
+#include "protocol.h"
+#include "streams.h"
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>

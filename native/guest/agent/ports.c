@@ -1,6 +1,15 @@
 /* Connections from the host to the guest's ports. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "addresses.h"
+#include "datagrams.h"
+#include "environment.h"
+#include "link.h"
+#include "networks.h"
+#include "payload.h"
+#include "ports.h"
+#include "protocol.h"
+#include "sockets.h"
+#include "streams.h"
 #include <errno.h>
 #include <net/if.h>
 #include <netinet/in.h>
@@ -35,18 +44,6 @@ static int add_source_route(uint32_t source, uint32_t own) {
   uint32_t device = find_interface(fd, own);
   close(fd);
   return add_local_route(source, own, device);
-}
-
-/* Returns a socket that may still be connecting, or -1. With the source 0, the kernel chooses. */
-int connect_socket(int type, uint32_t source, const struct sockaddr *to) {
-  struct sockaddr_in own = {AF_INET, 0, {source}, {0}};
-  int fd = socket(to->sa_family, type | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (fd < 0) return -1;
-  /* A port that `bind` chooses could serve no other destination. */
-  if (source) setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &(int){1}, sizeof(int));
-  int failed = source && bind(fd, (struct sockaddr *)&own, sizeof own);
-  failed = failed || connect(fd, to, to->sa_family == AF_INET ? sizeof own : sizeof(struct sockaddr_in6));
-  return failed && errno != EINPROGRESS ? (close(fd), -1) : fd;
 }
 
 /* Adds the routes in `from` whose address the guest has. Returns the stream's descriptor, or -1. */

@@ -1,6 +1,25 @@
 /* Starts processes as the host describes them, and reports their ends. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "attachments.h"
+#include "container-init.h"
+#include "container.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "export.h"
+#include "folders.h"
+#include "helpers.h"
+#include "kill.h"
+#include "late-output.h"
+#include "link.h"
+#include "log.h"
+#include "options.h"
+#include "payload.h"
+#include "pipe-relays.h"
+#include "processes.h"
+#include "protocol.h"
+#include "reaper.h"
+#include "streams.h"
+#include "timing.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
@@ -19,7 +38,6 @@
 
 enum { MAX_GROUPS = 256, TERMINAL_GROUP = 5 };
 
-struct stream *main_process;
 /* The wait status of the command that has ended the sandbox, or -1. */
 static int command_status = -1;
 /* Keeps a container's terminal open. Init systems open /dev/console only for each message, and the
@@ -356,7 +374,7 @@ static int tell_end(struct stream *one) {
   return 0;
 }
 
-void note_exit(int pid, int status) {
+static void note_exit(int pid, int status) {
   for (struct stream *one = streams; one; one = one->next) {
     if (one->pid != pid || one->exited) continue;
     one->exited = 1;
@@ -372,7 +390,7 @@ void reap(void) {
     note_exit(pid, status);
     note_reaper_exit(pid);
   }
-  read_reaper_reports();
+  read_reaper_reports(note_exit);
 }
 
 void tell_ends(void) {

@@ -4,7 +4,10 @@
  * namespace, which the agent is not. So each command gets a parent there: its reaper.
  */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "environment.h"
+#include "protocol.h"
+#include "reaper.h"
+#include "streams.h"
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
@@ -102,7 +105,7 @@ void note_reaper_exit(int pid) {
 }
 
 /* A reaper reports before it exits, so call this after `note_reaper_exit`. */
-void read_reaper_reports(void) {
+void read_reaper_reports(void (*note_exit)(int pid, int status)) {
   struct exit_report report;
   while (reports[0] >= 0 && read(reports[0], &report, sizeof report) == sizeof report) {
     note_exit(report.pid, report.status);

@@ -1,8 +1,10 @@
 /* Keeps the mounts inside a served volume when another sandbox renames a folder above them. The kernel
  * detaches them if it finds the old name missing, but moves them along if it first finds the new name. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "folder-mount.h"
 #include "folder-session.h"
+#include "payload.h"
+#include "timing.h"
 #include <errno.h>
 #include <limits.h>
 #include <stdio.h>

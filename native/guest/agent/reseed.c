@@ -1,6 +1,13 @@
 /* Gives a guest that continues from a snapshot new time, randomness and names. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "attachments.h"
+#include "environment.h"
+#include "kill.h"
+#include "link.h"
+#include "name-files.h"
+#include "payload.h"
+#include "protocol.h"
+#include "reseed.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>

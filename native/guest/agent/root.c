@@ -1,7 +1,11 @@
 /* Mounts the image's disk, and makes it the agent's root. A booted guest does this at once. The
  * guest of a base snapshot has no disk, and does it when the host has given it one. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "container.h"
+#include "descriptors.h"
+#include "environment.h"
+#include "log.h"
+#include "root.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>

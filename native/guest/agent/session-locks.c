@@ -1,6 +1,7 @@
 /* A session's locks. Each owner in the served guest gets its own open file description here, so this
  * kernel decides between all sessions and its own programs. Nothing waits: the guest asks again. */
 #define _GNU_SOURCE
+#include "payload.h"
 #include "session.h"
 #include "words.h"
 #include <errno.h>

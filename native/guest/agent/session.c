@@ -1,8 +1,12 @@
 /* Runs a session. Its locks and open files outlast a connection: the process of the mount's next
  * connection finds this process by an abstract socket, and hands the connection over. */
 #define _GNU_SOURCE
+#include "payload.h"
+#include "protocol.h"
 #include "session.h"
+#include "timing.h"
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>

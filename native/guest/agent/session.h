@@ -3,7 +3,7 @@
 #ifndef SESSION_H
 #define SESSION_H
 
-#include "agent.h"
+#include "payload.h"
 #include "session-protocol.h"
 
 /* The process's descriptors. STOP becomes readable before a guest gives its disks up. */

@@ -1,6 +1,8 @@
 /* Brings processors and blocks of memory online or offline. Runs as an operation on files. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "descriptors.h"
+#include "payload.h"
+#include "size.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -16,15 +18,6 @@
 #define BLOCK_SIZE_TEXT "8000000\n"
 enum { MAX_BLOCKS = 1024, PAGES_PER_BLOCK = 32768, OFFLINE_LIMIT_S = 2 };
 enum block_state { ABSENT, OFFLINE, ONLINE };
-
-/* Returns an error number, or 0. */
-int write_text(const char *path, const char *text) {
-  int fd = open(path, O_WRONLY | O_CLOEXEC);
-  if (fd < 0) return errno;
-  int error = write(fd, text, strlen(text)) < 0 ? errno : 0;
-  close(fd);
-  return error;
-}
 
 static int begins_with(const char *path, const char *wanted) {
   char text[16] = "";

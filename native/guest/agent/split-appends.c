@@ -1,9 +1,9 @@
 /* Keeps an append in one piece, so that no other writer's line lands inside. A handle that may be
  * mapped needs the page cache, which ends a request at the end of the first page, and sends the
  * remainder only after the response. So the agent responds, and sends both parts as one request. */
-#include "agent.h"
 #include "session-protocol.h"
 #include "split-appends.h"
+#include "timing.h"
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,8 +1,15 @@
 /* Streams: the bytes of processes, files and sockets, each as fast as the host takes them. */
 #define _GNU_SOURCE
-#include "agent.h"
+#include "attachments.h"
+#include "link.h"
+#include "log.h"
+#include "protocol.h"
+#include "streams.h"
+#include "timing.h"
+#include "uploads.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -19,15 +26,13 @@ enum { MAX_LINE_BYTES = 1024, MAX_WAITS = 50 };
 
 enum { SMALL_BYTES = 16384, PAUSE_MS = 10 };
 
-struct stream *streams;
+struct stream *streams, *main_process;
 
 /* tar reads and writes each header and file separately. Following each of these steps, with a frame
  * for the host, would cost more than the tool's own work. */
 static void pause_after(struct stream *one, size_t count) {
   if (one->flags & IS_TOOL && count < SMALL_BYTES) one->paused_until = now_ms() + PAUSE_MS;
 }
-
-void unblock(int fd) { fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK); }
 
 struct stream *find_stream(uint32_t id) {
   struct stream *one = streams;

@@ -27,9 +27,9 @@
 
 /* The flush and QEMU's exit together take less than the 90 s after which systemd kills. */
 enum { DEFER_MS = 3000, FLUSH_MS = 60000, EXIT_S = 10, TURN_MS = 100 };
-/* The token of a flush for agents before 1.2, which repeat it: see agent/legacy-agent.ts. */
+/* The token of a flush for agents before 1.2, which repeat it: see old-guests/legacy-agent.ts. */
 #define LEGACY_TOKEN 0xf3d7e49cu
-/* From guest/agent/agent.h. All later agents know these frames. */
+/* From guest/agent/protocol.h. All later agents know these frames. */
 #define MARK "\x9c\x1b\xe4""agent\x8f\x02\xd7""link\xf3"
 enum { HELLO = 1, RENEW = 2, FILE_WORK = 12, WELCOME = 32, EXITED = 39, STREAM = 0x7ffffffe };
 

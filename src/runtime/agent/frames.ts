@@ -1,5 +1,5 @@
 /**
- * Frames between the host and a guest's agent (native/guest/agent/agent.h): bytes of payload, type
+ * Frames between the host and a guest's agent (native/guest/agent/protocol.h): bytes of payload, type
  * and stream, each 4 bytes, little-endian, then the payload.
  */
 import { AppError } from "../../domain/index.ts";

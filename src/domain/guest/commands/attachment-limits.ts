@@ -8,7 +8,7 @@ export const ATTACHMENT = {
   confirmEvents: 256,
   /**
    * A client that has lost its connection tries this long, so whatever waits for that client must
-   * wait as long. The agent's copy is RECONNECT_MS in agent.h.
+   * wait as long. The agent's copy is RECONNECT_MS in protocol.h.
    */
   reconnectMs: 120_000,
 } as const;
