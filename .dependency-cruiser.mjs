@@ -87,16 +87,20 @@ const ENTRANCES = [
   "daemon/start/http.ts",
   // What docker-api has stored with containers.
   "client/docker-api/containers/client-data.ts",
+  "client/docker-api/containers/containers.ts",
   // Backups, bundles and buckets.
   "daemon/control/backups/read.ts",
   "daemon/control/backups/record-lines.ts",
   "daemon/control/backups/restore-records.ts",
   "daemon/control/bundles/exports.ts",
   // Peers.
+  "daemon/control/scheduler/start.ts",
+  "daemon/control/volumes/cluster-needs.ts",
   // Sandboxes that arrive by a move, or from a checkpoint, a backup or the bucket.
   "daemon/control/sandboxes/hand-over.ts",
-  // The conversions that wait for the use of a sandbox, or for its networks.
-  "daemon/control/lifecycle/lazy-conversions.ts",
+  // The requests and mounts of new sandboxes, and the conversion that waits for networks.
+  "daemon/control/lifecycle/folder-volumes/container-volumes.ts",
+  "daemon/control/lifecycle/folder-volumes/deferred-mounts.ts",
   "daemon/control/networks/member-access.ts",
   // The conversions of templates that need more than one record.
   "daemon/start/daemon.ts",

@@ -3328,6 +3328,8 @@ export type ChangedEgress = {
     /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
+  /** volumes that are not mounted, but stand for folders which a client serves */
+  served_volumes?: Array<string>;
   /** volumes that are not mounted yet, because their files are still in a container's folder */
   deferred_mounts?: Array<{
     /** name of a volume */
@@ -7816,6 +7818,8 @@ export type Sandbox = {
     /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
+  /** volumes that are not mounted, but stand for folders which a client serves */
+  served_volumes?: Array<string>;
   /** volumes that are not mounted yet, because their files are still in a container's folder */
   deferred_mounts?: Array<{
     /** name of a volume */

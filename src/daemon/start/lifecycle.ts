@@ -2,7 +2,7 @@
 import { findConcurrency, type TemplateService } from "../../domain/index.ts";
 import { AutoStarts } from "../control/lifecycle/auto-starts.ts";
 import { createGuests } from "../control/lifecycle/guests.ts";
-import { LazyConversions } from "../control/lifecycle/lazy-conversions.ts";
+import { ContainerVolumes } from "../control/lifecycle/folder-volumes/container-volumes.ts";
 import { createSandboxService } from "../control/lifecycle/sandbox-service.ts";
 import { StartSources } from "../control/lifecycle/start-sources.ts";
 import { SandboxStarts } from "../control/lifecycle/starts.ts";
@@ -139,7 +139,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     packets,
     commands,
   });
-  const lazyConversions = new LazyConversions({
+  const containerVolumes = new ContainerVolumes({
     transport,
     members,
     volumes,
@@ -175,7 +175,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     sandboxes: {
       list: (ids) => sandboxes.list(ids),
       update: (id, change) => sandboxes.update(id, change),
-      remove: lazyConversions.remove,
+      remove: containerVolumes.remove,
     },
   });
   const autoStarts = new AutoStarts({
@@ -186,7 +186,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     sandboxes,
     wasDeleted,
     starts,
-    lazyConversions,
+    containerVolumes,
     concurrency: findConcurrency(usableCores()).autoStarts,
   });
   return {
@@ -203,14 +203,14 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
       requestLog,
       refuseWhenDraining,
       starts,
-      lazyConversions,
+      containerVolumes,
     }),
     guests: createGuests({
       clock,
       sandboxes,
       driver,
       starts,
-      lazyConversions,
+      containerVolumes,
       commands,
       packets,
       healthChecks,

@@ -197,6 +197,10 @@ export const sandboxSchema = z.looseObject({
     .array(mountSchema)
     .optional()
     .describe("volumes that other sandboxes may use at the same time"),
+  served_volumes: z
+    .array(z.string())
+    .optional()
+    .describe("volumes that are not mounted, but stand for folders which a client serves"),
   deferred_mounts: z
     .array(mountSchema)
     .optional()

@@ -1,20 +1,7 @@
 /** Says which volumes a sandbox needs. */
 import { qualifiedName } from "../access/ownership.ts";
 import { listVolumeNames } from "../guest/volumes/mount.ts";
-import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
-
-/** Lists the volumes that a client serves to a sandbox. */
-export const SERVED_LABEL = "templatecenter.docker.shares";
-
-/** Moves `served_volumes` into the label, which is the form that members send and store. */
-export function withServedLabel({
-  served_volumes = [],
-  ...request
-}: RunSandboxRequest): RunSandboxRequest {
-  if (served_volumes.length === 0) return request;
-  return { ...request, labels: { ...request.labels, [SERVED_LABEL]: served_volumes.join() } };
-}
 
 export interface NeededVolume {
   readonly name: string;
@@ -26,7 +13,7 @@ export interface NeededVolume {
 export function listNeededVolumes(info: SandboxInfo): NeededVolume[] {
   if (info.purpose !== undefined) return [];
   const names = [...listVolumeNames(info), ...listVolumeNames({ mounts: info.deferred_mounts })];
-  const served = info.labels[SERVED_LABEL]?.split(",") ?? [];
+  const served = info.served_volumes ?? [];
   return [...new Set([...names, ...served])].map((name) => ({
     name,
     shared: info.mounts !== undefined || !names.includes(name),

@@ -3,13 +3,19 @@
  * volume would hide these files, so containers get none inside a volume that 0.3.0 has made.
  */
 import {
+  AppError,
   type MountRequest,
   type RunSandboxRequest,
+  type VolumeInfo,
   findSourceSandbox,
   qualifiedName,
 } from "../../domain/index.ts";
 import { isEnclosedFolder } from "./container-volumes.ts";
-import type { ClusterVolumes } from "./node-ports.ts";
+
+export interface VolumeLookup {
+  /** @param key a volume's name with its project */
+  find(key: string): Promise<VolumeInfo | undefined>;
+}
 
 /** Returns the volume that would otherwise have the files at the path. */
 function findOuterVolume({ mounts = [], guest = {} }: RunSandboxRequest, inner: string) {
@@ -29,7 +35,7 @@ const isReplaceable = (mount: MountRequest): boolean =>
 
 /** @param request a container's */
 export async function withoutEnclosedVolumes(
-  volumes: Pick<ClusterVolumes, "find">,
+  volumes: VolumeLookup,
   request: RunSandboxRequest,
   project: string | undefined,
 ): Promise<RunSandboxRequest> {
@@ -44,4 +50,16 @@ export async function withoutEnclosedVolumes(
     if (!wouldHide || (await find(mount)) !== undefined) mounts.push(mount);
   }
   return { ...request, mounts };
+}
+
+/** @throws AppError invalid_request if the request names a folder that has no files of its own */
+export function assertNoEnclosedFolder({ mounts = [] }: RunSandboxRequest): void {
+  const enclosed = mounts.find(isEnclosedFolder);
+  if (enclosed === undefined) return;
+  const what = `a container of 0.3.0 keeps ${enclosed.path} in the named volume above that folder`;
+  const advice = "copy the files into a volume of their own, and mount that volume there";
+  throw new AppError(
+    "invalid_request",
+    `${what}, and an anonymous volume would hide them: ${advice}`,
+  );
 }

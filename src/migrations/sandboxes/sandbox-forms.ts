@@ -2,6 +2,7 @@
 import { type SandboxInfo, type SandboxRequest, readOwner } from "../../domain/index.ts";
 import { convertVolumes, withoutServedFolders } from "./container-volumes.ts";
 import { markMixedRules } from "./mixed-rules.ts";
+import { withServedField } from "./served-label.ts";
 
 /** The labels of 0.3.0's temporary guests, with their idle timeouts. */
 const STAND_INS = [
@@ -23,7 +24,7 @@ function withFieldsFromLabels(stored: SandboxInfo): SandboxInfo {
   return info;
 }
 
-export interface DescribedSandbox {
+interface DescribedSandbox {
   readonly info: SandboxInfo;
   readonly spec: SandboxRequest;
 }
@@ -31,5 +32,8 @@ export interface DescribedSandbox {
 /** Leaves a sandbox in today's form as it is. */
 export function upgradeSandbox(stored: DescribedSandbox): DescribedSandbox {
   const { info, spec } = convertVolumes(withFieldsFromLabels(stored.info), stored.spec);
-  return { info: markMixedRules(info, spec), spec: withoutServedFolders(info, spec) };
+  return {
+    info: markMixedRules(withServedField(info), spec),
+    spec: withoutServedFolders(info, spec),
+  };
 }

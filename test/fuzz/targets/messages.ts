@@ -5,7 +5,7 @@ import { volumeExportProtocol } from "../../../src/daemon/control/backups/volume
 import { auditProtocol } from "../../../src/daemon/control/access/audit-trail.ts";
 import { storageProtocol } from "../../../src/daemon/control/disk/disk-rpc.ts";
 import { jobProtocol } from "../../../src/daemon/control/jobs/job-rpc.ts";
-import { folderVolumeProtocol } from "../../../src/daemon/control/lifecycle/lazy-conversions.ts";
+import { folderVolumeProtocol } from "../../../src/daemon/control/lifecycle/folder-volumes/container-volumes.ts";
 import { volumeCleanupProtocol } from "../../../src/daemon/control/mounts/volume-cleanup.ts";
 import { refProtocol } from "../../../src/daemon/control/refs/ref-rpc.ts";
 import { compatProtocol } from "../../../src/daemon/control/replicas/compat.ts";

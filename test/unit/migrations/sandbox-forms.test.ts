@@ -42,6 +42,16 @@ test("disks and shares become mounts once, and only binds stay with the client",
   expect(upgradeSandbox({ info, spec })).toStrictEqual({ info, spec });
 });
 
+test("the label of served volumes becomes a field, without the shares that are mounts now", () => {
+  const serve = (names: string) => {
+    const labels = { ...container.labels, "templatecenter.docker.shares": names };
+    return upgradeSandbox({ info: { ...container, labels }, spec: toStored() });
+  };
+  expect(serve("share").info.served_volumes).toBeUndefined();
+  expect(serve("source,cache").info.served_volumes).toEqual(["source", "cache"]);
+  expect(upgradeSandbox(serve("source"))).toStrictEqual(serve("source"));
+});
+
 test("a sandbox that is no container keeps its exclusive volumes", () => {
   const sandbox = { info: { ...container, labels: {} }, spec: toStored("/data") };
   expect(upgradeSandbox(sandbox)).toStrictEqual(sandbox);

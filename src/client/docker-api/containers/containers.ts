@@ -5,11 +5,11 @@ import {
   isMainRunning,
   readOwner,
   withoutOwnerLabels,
-  SERVED_LABEL,
   listAllMounts,
   type SandboxConfig,
   type SandboxInfo,
 } from "../../../domain/index.ts";
+import { withoutServedLabel } from "../../../migrations/sandboxes/served-label.ts";
 import type { Client } from "../../api/client.ts";
 import { takeLease } from "../../api/lease.ts";
 import { listAll } from "../../api/pages.ts";
@@ -51,7 +51,7 @@ export interface Container extends ClientData {
 /** Describes a container as far as a list of sandboxes does: without its configuration. */
 function toOutline(sandbox: SandboxInfo): Container {
   const { sandbox_id, name = sandbox_id, variant_of, template_id } = sandbox;
-  const { [SERVED_LABEL]: _shares, ...labels } = withoutOwnerLabels(sandbox.labels);
+  const labels = withoutServedLabel(withoutOwnerLabels(sandbox.labels));
   return {
     id: toDockerId(sandbox_id),
     name,

@@ -11,14 +11,14 @@ import {
 import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import type { LazyConversions } from "./lazy-conversions.ts";
+import type { ContainerVolumes } from "./folder-volumes/container-volumes.ts";
 import type { SandboxStarts } from "./starts.ts";
 import { START_RETRY, tryUnattended, type UnattendedDeps } from "./unattended.ts";
 
 export interface AutoStartDeps extends UnattendedDeps, NodeDeps<"queues" | "clock"> {
   readonly sandboxes: Sandboxes;
   readonly starts: Pick<SandboxStarts, "restart">;
-  readonly lazyConversions: Pick<LazyConversions, "prepare">;
+  readonly containerVolumes: Pick<ContainerVolumes, "prepare">;
   readonly concurrency: number;
 }
 
@@ -35,7 +35,7 @@ export class AutoStarts {
 
   /** Call this when the node can start sandboxes. */
   watch(): WorkQueue[] {
-    const { sandboxes, starts, lazyConversions, clock } = this.#deps;
+    const { sandboxes, starts, containerVolumes, clock } = this.#deps;
     for (const { sandbox_id } of sandboxes
       .list()
       .filter((info) => awaitsResume(info) && !isPausedForSuspension(info)))
@@ -53,7 +53,7 @@ export class AutoStarts {
           wantsRestart(info, clock.now()) && info.wanted === undefined
             ? restartDelayMs(info, clock.now())
             : undefined,
-        (id) => lazyConversions.prepare(id).then(() => starts.restart(id)),
+        (id) => containerVolumes.prepare(id).then(() => starts.restart(id)),
       ),
     ];
   }

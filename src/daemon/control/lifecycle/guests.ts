@@ -31,7 +31,7 @@ import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { HeldTokens, TokenRecipient } from "../sandboxes/access/sandbox-tokens.ts";
 import type { SignedFile } from "../sandboxes/access/signed-files.ts";
 import type { TemporaryGuests } from "../sandboxes/temporary-guests.ts";
-import type { LazyConversions } from "./lazy-conversions.ts";
+import type { ContainerVolumes } from "./folder-volumes/container-volumes.ts";
 import type { SandboxStarts } from "./starts.ts";
 import { PortRates } from "../sandboxes/access/port-rates.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -95,7 +95,7 @@ export interface SandboxGuests extends TemporaryGuests {
 
 interface GuestsDeps extends NodeDeps<"clock">, Pick<TemporaryGuests, "openVolume"> {
   readonly starts: Pick<SandboxStarts, "startMain" | "replaceMain" | "lease">;
-  readonly lazyConversions: Pick<LazyConversions, "prepare">;
+  readonly containerVolumes: Pick<ContainerVolumes, "prepare">;
   readonly driver: RuntimeDriver;
   readonly sandboxes: Sandboxes;
   readonly commands: GuestCommands;
@@ -113,7 +113,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
     healthChecks,
     autoDelete,
     starts,
-    lazyConversions,
+    containerVolumes,
   } = deps;
   const { access, defaults } = commands;
   const fileAccess = (idOrName: string) => access(idOrName, { awaitsMounts: true });
@@ -129,7 +129,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
       return sandboxes.findProject(id) === undefined ? connection : portRates.limit(id, connection);
     },
     fileAccess,
-    lease: (id, options) => lazyConversions.prepare(id).then(() => starts.lease(id, options)),
+    lease: (id, options) => containerVolumes.prepare(id).then(() => starts.lease(id, options)),
     openVolume: deps.openVolume,
     async readAccess(idOrName) {
       const sandboxId = sandboxes.resolveId(idOrName);
@@ -154,7 +154,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
         : commands.start(idOrName, request, attachmentKey),
     async startPendingMain(idOrName, attachmentKey) {
       const id = sandboxes.resolveId(idOrName);
-      await lazyConversions.prepare(id);
+      await containerVolumes.prepare(id);
       return starts.startMain(id, attachmentKey);
     },
     readConfig(idOrName) {

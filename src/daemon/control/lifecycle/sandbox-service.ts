@@ -20,12 +20,12 @@ import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import { RequestLog } from "../secrets/request-log.ts";
 import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
-import type { LazyConversions } from "./lazy-conversions.ts";
+import type { ContainerVolumes } from "./folder-volumes/container-volumes.ts";
 import type { SandboxStarts } from "./starts.ts";
 
 export interface SandboxServiceDeps extends NodeDeps<"records"> {
   readonly starts: SandboxStarts;
-  readonly lazyConversions: LazyConversions;
+  readonly containerVolumes: ContainerVolumes;
   readonly egress: Pick<EgressPolicies, "plan" | "planChange" | "refresh" | "check">;
   readonly requestLog: Pick<RequestLog, "list">;
   readonly sandboxes: Sandboxes;
@@ -50,7 +50,7 @@ function findDroppedRules({ rules }: EgressUpdate, dialect: RuleDialect | undefi
 }
 
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
-  const { lazyConversions, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
+  const { containerVolumes, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
   const get: SandboxService["get"] = (id, { all = false } = {}) => {
     // A project's callers also name an id with their project.
     const { project, name } = splitName(id);
@@ -91,14 +91,14 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     listSummaries: (filter) => sandboxRpc.listSummaries(filter),
     stats: (idOrName) => sandboxes.measure(idOrName),
     async run(request, context) {
-      const adapted = await lazyConversions.adaptRequest(request, context);
+      const adapted = await containerVolumes.adaptRequest(request, context);
       return starts.create(adapted, context);
     },
     awaitCleanup: deps.cleanupPlans.awaitCleanup,
     async delete(id, { actor, caller }, { volumes } = {}) {
       if (caller !== undefined) assertMayWorkIn(caller, get(id));
       // The role `use` can neither create nor delete volumes.
-      await lazyConversions.remove(id, actor, caller?.role === "use" ? undefined : volumes);
+      await containerVolumes.remove(id, actor, caller?.role === "use" ? undefined : volumes);
     },
     async resume(id, request) {
       refuseWhenDraining();
@@ -107,7 +107,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     async start(id, request) {
       refuseWhenDraining();
       const before = get(id);
-      await lazyConversions.prepare(before.sandbox_id);
+      await containerVolumes.prepare(before.sandbox_id);
       await starts.start(before.sandbox_id, request);
       return readAgain(before);
     },

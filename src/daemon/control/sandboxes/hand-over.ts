@@ -42,7 +42,7 @@ const STALE_COPY_FIELDS = [
   ...(["project", "template_id", "generation", "snapshot_id", "node_id", "labels"] as const),
   ...(["cpu_count", "memory_mib", "max_cpu_count", "max_memory_mib", "limits"] as const),
   ...(["started_by", "token_id", "network", "inherited_network", "pause_mode"] as const),
-  ...(["requested_limits", "project_policy", "hide_localhost"] as const),
+  ...(["requested_limits", "project_policy", "hide_localhost", "served_volumes"] as const),
 ];
 
 const toRef = (info: SandboxInfo, binding_type: string) => ({

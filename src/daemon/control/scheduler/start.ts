@@ -27,12 +27,12 @@ import {
   labelProblems,
   leastLoaded,
   listVolumeNames,
-  withServedLabel,
   placementError,
   readPlatform,
   sampleNodes,
   withoutFields,
 } from "../../../domain/index.ts";
+import { withServedLabel } from "../../../migrations/sandboxes/served-label.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Candidates } from "./candidates.ts";
 import { noMemoryError, type Loads } from "./loads.ts";
@@ -196,7 +196,7 @@ export class Scheduler {
       // The sandbox keeps the labels for its moves.
       request: {
         // The default restart policy is not stored.
-        ...withoutFields(withServedLabel(request), "restart", "platform"),
+        ...withoutFields(withServedLabel(request, this.#deps.listMembers), "restart", "platform"),
         ...(platform !== undefined && { platform }),
         ...(hasRestartPolicy(request) && { restart: request.restart }),
         ...(network !== undefined && { network }),

@@ -18,6 +18,7 @@ import {
   type VolumeLoss,
   type VolumeNeed,
 } from "../../../domain/index.ts";
+import { withServedField } from "../../../migrations/sandboxes/served-label.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 
@@ -75,7 +76,8 @@ export class ClusterNeeds {
     const own = summarizeUsers(sandboxes.listByVolume(key), self);
     const lists = others().map(async (nodeId) => {
       try {
-        return summarizeUsers(await fetchSandboxes(nodeId, key), nodeId);
+        const listed = await fetchSandboxes(nodeId, key);
+        return summarizeUsers(listed.map(withServedField), nodeId);
       } catch {
         silent.push(nodeId);
         const announced = [...this.#announced.values()].filter(

@@ -111,6 +111,7 @@ const REQUEST_FIELDS = [
     "labels",
     "node_labels",
     "volumes",
+    "served_volumes",
     "delete_when",
   ] as const),
   ...(["timeout_s", "idle_timeout_s", "timeout_pause_mode", "delete_after_s"] as const),

@@ -8,7 +8,6 @@ import { restingHolding } from "../../../../../../src/daemon/control/quotas/hold
 import { VolumeIndex } from "../../../../../../src/daemon/control/sandboxes/state/volume-index.ts";
 import {
   CLUSTER,
-  SERVED_LABEL,
   qualifiedName,
   type DriverSnapshot,
   type RuntimeDriver,
@@ -109,7 +108,7 @@ test("every way to name a volume counts, within the volume's project", () => {
   const others = [
     { sandbox_id: "mount", mounts: data },
     { sandbox_id: "temporary", mounts: data, purpose: "volume" },
-    { sandbox_id: "served", labels: { [SERVED_LABEL]: "cache,data" } },
+    { sandbox_id: "served", served_volumes: ["cache", "data"] },
     { sandbox_id: "foreign", project: "blue", volumes: data },
     { sandbox_id: "plain" },
   ];

@@ -1,6 +1,7 @@
 /**
- * The entrance to the conversions that boot a guest, and so wait for the use of a sandbox. Each is
- * called only for a sandbox or a request that shows a need for it.
+ * The role `use` may create no volumes, so the anonymous volumes of its containers are folders of
+ * their disks. Saves such folders as volumes before another sandbox mounts them, and before a
+ * deletion that must keep them.
  */
 import { z } from "zod";
 import {
@@ -8,26 +9,22 @@ import {
   type CallContext,
   type RunSandboxRequest,
   findSourceSandbox,
-  isAppError,
-  isContainer,
   listUnsavedFolders,
-} from "../../../domain/index.ts";
-import { DeferredMounts } from "../../../migrations/sandboxes/deferred-mounts.ts";
-import { withoutEnclosedVolumes } from "../../../migrations/sandboxes/enclosed-volumes.ts";
-import { FolderVolumes } from "../../../migrations/sandboxes/folder-volumes.ts";
-import type { ClusterVolumes } from "../../../migrations/sandboxes/node-ports.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Inventory } from "../inventory/inventory.ts";
-import { type CreatedVolumes, assertMayCreateVolume } from "../mounts/created-volumes.ts";
-import type { Quotas } from "../quotas/quotas.ts";
-import { type RpcRequest, defineProtocol } from "../rpc/protocol.ts";
-import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
-import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import type { NodeVolumes } from "../volumes/volume-service.ts";
-import type { Volumes } from "../volumes/volume-store.ts";
-import { assertUnused } from "../volumes/volume-use.ts";
-import type { SandboxStarts } from "./starts.ts";
+} from "../../../../domain/index.ts";
+import { upgradeStartRequest } from "../../../../migrations/sandboxes/start-requests.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+import { type RpcRequest, defineProtocol } from "../../rpc/protocol.ts";
+import { type RpcClient, createRpcClient, serveRpc } from "../../rpc/rpc.ts";
+import type { SandboxRpc } from "../../sandboxes/cluster/sandbox-rpc.ts";
+import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
+import type { SandboxStarts } from "../starts.ts";
+import {
+  type ClusterVolumes,
+  type ClusterVolumesDeps,
+  toClusterVolumes,
+} from "./cluster-volumes.ts";
+import { DeferredMounts } from "./deferred-mounts.ts";
+import { FolderVolumes } from "./folder-volumes.ts";
 
 const word = z.string().max(256);
 
@@ -44,56 +41,22 @@ export const folderVolumeProtocol = defineProtocol({
 });
 type Methods = typeof folderVolumeProtocol.methods;
 
-interface ConversionDeps extends NodeDeps<"transport" | "members"> {
-  readonly sandboxes: Sandboxes;
+interface ContainerVolumesDeps extends ClusterVolumesDeps, NodeDeps<"transport" | "members"> {
   readonly sandboxRpc: Pick<SandboxRpc, "find">;
   readonly starts: Pick<SandboxStarts, "lease" | "resume">;
-  readonly volumes: Pick<Volumes, "get" | "remove" | "assertNotHeld">;
-  readonly volumeService: Pick<NodeVolumes, "find" | "create" | "surveyNeeds">;
-  readonly createdVolumes: Pick<CreatedVolumes, "exists">;
-  readonly inventory: Pick<Inventory, "updateVolume">;
-  readonly quotas: Pick<Quotas, "measureFreeDisk">;
 }
-
-function toClusterVolumes(deps: ConversionDeps): ClusterVolumes {
-  const { sandboxes, volumes, volumeService, createdVolumes, inventory, quotas } = deps;
-  return {
-    find: (key) =>
-      volumeService.find(key).catch((error: unknown) => {
-        if (!isAppError(error, "volume_not_found")) throw error;
-        return undefined;
-      }),
-    listNeeds: async (key) => (await volumeService.surveyNeeds(key)).needsByKey.get(key) ?? [],
-    measureFreeQuota: (project) => quotas.measureFreeDisk(project),
-    async assertObtainable(name, context) {
-      const exists = await createdVolumes.exists(context.caller?.project, name);
-      if (!exists) assertMayCreateVolume(context, name);
-    },
-    create: (request, context) => volumeService.create(request, context),
-    async discard(key, actor) {
-      if (volumes.get(key)?.created_by !== actor) return;
-      volumes.assertNotHeld(key);
-      assertUnused(sandboxes.listByVolume(key), key, "stop that first");
-      await inventory.updateVolume(await volumes.remove(key), false);
-    },
-  };
-}
-
-/** Only the record of the outer volume says whether it has files at the inner path. */
-const hasNestedVolume = ({ mounts = [] }: RunSandboxRequest): boolean =>
-  mounts.some((inner) => mounts.some((outer) => inner.path.startsWith(`${outer.path}/`)));
 
 const namesFolderVolume = ({ mounts = [] }: RunSandboxRequest): boolean =>
   mounts.some(({ name }) => findSourceSandbox(name) !== undefined);
 
-export class LazyConversions {
-  readonly #deps: ConversionDeps;
+export class ContainerVolumes {
+  readonly #deps: ContainerVolumesDeps;
   readonly #volumes: ClusterVolumes;
   readonly #folderVolumes: FolderVolumes;
   readonly #deferredMounts: DeferredMounts;
   readonly #client: RpcClient<Methods>;
 
-  constructor(deps: ConversionDeps) {
+  constructor(deps: ContainerVolumesDeps) {
     const { sandboxes, starts } = deps;
     const volumes = toClusterVolumes(deps);
     const folderVolumes = new FolderVolumes({ sandboxes, starts, volumes });
@@ -111,11 +74,12 @@ export class LazyConversions {
     this.#client = createRpcClient(deps, folderVolumeProtocol, handlers);
   }
 
-  /** Adapts the mounts of a new sandbox to its volumes. @throws AppError as `DeferredMounts.defer` */
+  /**
+   * Adapts the mounts of a new sandbox to its volumes.
+   * @throws AppError as `upgradeStartRequest` and `DeferredMounts.defer`
+   */
   async adaptRequest(given: RunSandboxRequest, context: CallContext): Promise<RunSandboxRequest> {
-    let request = given;
-    if (isContainer(request) && hasNestedVolume(request))
-      request = await withoutEnclosedVolumes(this.#volumes, request, context.caller?.project);
+    const request = await upgradeStartRequest(this.#volumes, given, context.caller?.project);
     return namesFolderVolume(request) ? this.#deferredMounts.defer(request, context) : request;
   }
 

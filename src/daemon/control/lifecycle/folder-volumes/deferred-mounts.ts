@@ -1,6 +1,6 @@
 /**
- * Gives sandboxes the anonymous volumes of containers of 0.3.0. Compose creates a successor while
- * the old container still writes those folders, so the successor's mounts wait for its start.
+ * Gives sandboxes the anonymous volumes that are folders of other containers. Compose creates a
+ * successor while the old container still writes them, so the successor's mounts wait for its start.
  */
 import {
   AppError,
@@ -12,13 +12,14 @@ import {
   findSourceSandbox,
   isMainRunning,
   withoutFields,
-} from "../../domain/index.ts";
-import { isEnclosedFolder } from "./container-volumes.ts";
+} from "../../../../domain/index.ts";
+import { isEnclosedFolder } from "../../../../migrations/sandboxes/container-volumes.ts";
+import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
+import type { ClusterVolumes } from "./cluster-volumes.ts";
 import type { FolderVolumes } from "./folder-volumes.ts";
-import type { ClusterVolumes, NodeSandboxes } from "./node-ports.ts";
 
 interface DeferredDeps {
-  readonly sandboxes: Pick<NodeSandboxes, "list" | "update">;
+  readonly sandboxes: Pick<Sandboxes, "list" | "update">;
   readonly volumes: Pick<ClusterVolumes, "assertObtainable">;
   readonly folderVolumes: Pick<FolderVolumes, "powerOff">;
   /**
@@ -29,17 +30,8 @@ interface DeferredDeps {
 }
 
 function runningError({ name }: SandboxMount): AppError {
-  const what = `the volume ${name} is still a folder of a running container of 0.3.0`;
+  const what = `the volume ${name} is still a folder of a running container`;
   return new AppError("volume_in_use", `${what}: stop ${findSourceSandbox(name) ?? ""} first`);
-}
-
-function enclosedError({ path }: SandboxMount): AppError {
-  const what = `a container of 0.3.0 keeps ${path} in the named volume above that folder`;
-  const advice = "copy the files into a volume of their own, and mount that volume there";
-  return new AppError(
-    "invalid_request",
-    `${what}, and an anonymous volume would hide them: ${advice}`,
-  );
 }
 
 export class DeferredMounts {
@@ -52,7 +44,7 @@ export class DeferredMounts {
 
   /**
    * Sets the mounts of a new sandbox aside whose files cannot be had yet.
-   * @throws AppError volume_in_use, volume_elsewhere, invalid_request, forbidden
+   * @throws AppError volume_in_use, volume_elsewhere, forbidden
    */
   async defer(
     request: RunSandboxRequest,
@@ -63,7 +55,6 @@ export class DeferredMounts {
     const project = context.caller?.project;
     const deferred: typeof mounts = [];
     for (const mount of mounts.filter(({ name }) => findSourceSandbox(name) !== undefined)) {
-      if (isEnclosedFolder(mount)) throw enclosedError(mount);
       await volumes.assertObtainable(mount.name, context);
       if (await saveAtSource(mount.name, project)) continue;
       if (request.main === undefined) throw runningError(mount);

@@ -1,5 +1,5 @@
 /**
- * Turns the anonymous volumes of a container of 0.3.0, which are folders of its disk, into volumes.
+ * Turns the anonymous volumes that are folders of a container's disk into volumes.
  * The container gets mounts with `fill`, boots once, and then loses `fill`. Until that last step no
  * other sandbox gets the volumes, so after a crash the steps are simply repeated.
  */
@@ -19,16 +19,19 @@ import {
   qualifiedName,
   toErrorCode,
   withoutFields,
-} from "../../domain/index.ts";
-import type { ClusterVolumes, NodeSandboxes, NodeStarts } from "./node-ports.ts";
+} from "../../../../domain/index.ts";
+import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
+import type { SandboxStarts } from "../starts.ts";
+import type { ClusterVolumes } from "./cluster-volumes.ts";
 
+/** Stored as `created_by`, by which the volumes of an interrupted attempt are recognized. */
 const ACTOR = "upgrade";
 const CONTEXT = { requestId: ACTOR, actor: ACTOR };
 const LABELS = { [ANONYMOUS_LABEL]: "" };
 
 interface FolderDeps {
-  readonly sandboxes: NodeSandboxes;
-  readonly starts: NodeStarts;
+  readonly sandboxes: Pick<Sandboxes, "findRow" | "read" | "update" | "measureDisk" | "stop">;
+  readonly starts: Pick<SandboxStarts, "lease" | "resume">;
   readonly volumes: ClusterVolumes;
 }
 
