@@ -25,7 +25,8 @@ function watchJob(daemons, signal) {
   const seen = {
     job: undefined,
     latest: undefined,
-    onRecord: (_record) => undefined,
+    /** @type {(record: any) => void} */
+    onRecord: () => undefined,
     epochs: new Map(),
   };
   const note = ({ subject, data }) => {

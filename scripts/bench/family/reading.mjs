@@ -21,7 +21,7 @@ const QUIET = { quietMs: 750, cores: 0.4 };
 export const prepareWholeFiles = () => prepareRelease(RELEASE);
 
 /** @returns the median time and processor time of each side */
-async function alternate(sides, rounds, work, prepare = (_side, _round) => undefined) {
+async function alternate(sides, rounds, work, /** @type {Function} */ prepare = () => undefined) {
   const results = sides.map(() => []);
   for (let round = 0; round < rounds; round++) {
     for (const [at, side] of sides.entries()) {

@@ -25,6 +25,8 @@ test("a kill is repeated while the daemon is away, and needless in a deleted san
 });
 
 test("the agent waits as long as a client reconnects", () => {
-  const header = readFileSync(new URL("../../../../native/guest/agent/protocol.h", import.meta.url));
+  const header = readFileSync(
+    new URL("../../../../native/guest/agent/protocol.h", import.meta.url),
+  );
   expect(String(header)).toContain(`RECONNECT_MS = ${ATTACHMENT.reconnectMs} `);
 });
