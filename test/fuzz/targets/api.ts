@@ -21,6 +21,7 @@ import {
 import { FIELDS, parseForm } from "../../../src/ui/frame/form.ts";
 import { apiCalls } from "../../support/api-calls.ts";
 import { httpFixture } from "../../support/http-app.ts";
+import { driverFields } from "../../support/node-capabilities.ts";
 import { generateExamples } from "../examples.ts";
 import { codes, parseJson, mapValues, shortText, type Parser, type Target } from "../target.ts";
 import { FORM_TYPE, part } from "./http.ts";
@@ -85,7 +86,7 @@ function createFixture() {
   const fixture = httpFixture(GUESTS);
   const { nodes } = fixture.deps.services;
   const get = nodes.get.bind(nodes);
-  Object.assign(nodes, { get: (id: string) => ({ ...get(id), driver: "qemu" }) });
+  Object.assign(nodes, { get: (id: string) => ({ ...get(id), ...driverFields("qemu") }) });
   return fixture;
 }
 

@@ -66,7 +66,7 @@ async function storeChunks(indexes: readonly number[]): Promise<void> {
 }
 
 beforeEach(async () => {
-  const entry = join(dirname(await buildExecutable()), "runtime/nbd/serving-thread.js");
+  const entry = join(dirname(await buildExecutable()), "../runtime/nbd/serving-thread.js");
   root = mkdtempSync(join(tmpdir(), "tc-disks-"));
   dir = join(root, "chunks");
   store = new PackStore({ dir, log: recordedLog() });

@@ -46,7 +46,7 @@ export class OnDemand {
     const options = { limitBytes: this.#limitBytes };
     this.node = await openChunkNode(this.net, basename(on.dataDir), options);
     this.node.artifacts.push(this.artifact);
-    const entry = join(dirname(await buildExecutable()), "runtime/nbd/main.js");
+    const entry = join(dirname(await buildExecutable()), "../runtime/nbd/main.js");
     const deps = { source: this.node.chunks, entry, version, clock: realClock, log: on.log };
     on.disks = this.disks = new DiskServer({ ...deps, queues: createQueues(realClock) });
     this.disks.start();

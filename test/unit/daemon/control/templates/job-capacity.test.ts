@@ -6,6 +6,7 @@ import {
 } from "../../../../../src/daemon/control/templates/job-capacity.ts";
 import type { Nodes } from "../../../../../src/daemon/control/records/nodes.ts";
 import { AppError, type JobRecord, type StorageMode } from "../../../../../src/domain/index.ts";
+import { driverFields } from "../../../../support/node-capabilities.ts";
 
 const MIB = 1024 ** 2;
 const job = (change: object = {}) =>
@@ -79,7 +80,7 @@ test("a build is left only to nodes whose driver can run its steps", () => {
   const building = (step: object) => job({ build: { stages: [{ image: "a", steps: [step] }] } });
   const run = building({ type: "run", words: ["true"] });
   const env = building({ type: "env", values: [["A", "1"]] });
-  const other = (driver: string) => nodes({ b: 200 }, { b: { driver } });
+  const other = (driver: string) => nodes({ b: 200 }, { b: driverFields(driver) });
   expect(leftToOthers(run, unsupported, other("qemu"))).toMatchObject({ no_room_on: ["a"] });
   expect(leftToOthers(run, unsupported, other("exec"))).toBeUndefined();
   expect(leftToOthers(env, unsupported, other("exec"))).toMatchObject({ no_room_on: ["a"] });
