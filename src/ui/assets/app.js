@@ -118,7 +118,7 @@
     showSelection();
   });
 
-  // A form's command follows its inputs, as in toCommand of models/inputs.ts.
+  // A form's command follows its inputs, as in models/inputs.ts.
   const quote = (text) =>
     /^[\w@%+=:,./-]+$/.test(text)
       ? text
