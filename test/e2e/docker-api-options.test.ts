@@ -130,6 +130,9 @@ test("commits, compares, exports and saves files, and prunes only what is docker
   expect(await docker("diff work")).toBe("C /data\nD /data/index.html\nA /data/new");
   await docker("commit -c", "CMD echo $WORD; cat /data/new", "work", "made:1");
   expect(await docker("image inspect -f {{.Config.Env}} made:1")).toContain("WORD=kept");
+  expect(await docker("image inspect -f {{.Parent}} made:1")).toBe(
+    await docker("inspect -f {{.Image}} work"),
+  );
   await docker("save -o made.tar made:1");
   await docker("rmi made:1");
   await docker("load -i made.tar");

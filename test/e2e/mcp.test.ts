@@ -107,11 +107,20 @@ test("an agent starts no snapshot, commit or path of the user, unless --image na
     const { body } = await daemon.request("GET", "/v1/templates/committed");
     return body["status"] === "READY";
   });
+  // As `docker commit` builds its image.
+  const { body: job } = await daemon.request("POST", "/v1/templates/build", {
+    stages: [{ template: "committed", steps: [] }],
+    as_image: true,
+    parent_image: `sha256:${"0".repeat(64)}`,
+  });
+  const built = await daemon.ended(String(job["job_id"]));
+  expect(built).toMatchObject({ status: "READY" });
+  const committedImage = String(built["template_id"]);
 
   const { client, call } = await connect();
   expect(client.getInstructions()).toContain("without a download: web.");
   const paths = ["oci:", " oci-archive:", "docker-archive:"].map((kind) => kind + daemon.dataDir);
-  for (const image of [id, "saved-tag", "committed", ...paths])
+  for (const image of [id, "saved-tag", "committed", committedImage, ...paths])
     await expect(call("create_sandbox", { image }), image).rejects.toThrow("server's --image");
   await expect(call("create_sandbox", { image: id.slice(0, 12) })).rejects.toThrow("whole id");
 

@@ -3096,6 +3096,8 @@ export type BuildTemplateRequest = {
   force?: boolean | undefined;
   /** makes an image that /v1/images lists. Its sandboxes start without a command, it is stored on demand, and it expires if it has no name. Repeating an unchanged build that is based on templates returns a finished job with the same template */
   as_image?: boolean | undefined;
+  /** with as_image: marks the image as the commit of a container, and has the id of that container's image */
+  parent_image?: string | undefined;
   /** login for the registry of the first image; other registries do not get it */
   registry_username?: string | undefined;
   registry_password?: string | undefined;
@@ -5136,6 +5138,8 @@ export type Job = {
     };
     /** hash of the build that made the image */
     build_key?: string;
+    /** after `docker commit`: the id of the container's image */
+    parent?: string;
     /** the daemon has made the image from a booted template, and can make it again */
     derived?: boolean;
     [field: string]: unknown;
@@ -9176,6 +9180,8 @@ export type Template = {
     };
     /** hash of the build that made the image */
     build_key?: string;
+    /** after `docker commit`: the id of the container's image */
+    parent?: string;
     /** the daemon has made the image from a booted template, and can make it again */
     derived?: boolean;
     [field: string]: unknown;

@@ -1,10 +1,5 @@
 /** Decides what an agent may start, so that it reads none of its user's other work. */
-import {
-  AppError,
-  PARENT_IMAGE_LABEL,
-  type TemplateInfo,
-  splitLocalImage,
-} from "../../domain/index.ts";
+import { AppError, type TemplateInfo, splitLocalImage } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { PARTIAL_ID } from "../api/id-prefix.ts";
 import { findImageId } from "../api/image-names.ts";
@@ -18,9 +13,9 @@ const refuse = (text: string) => new AppError("forbidden", text);
 /** Like a snapshot, a commit has whatever was in its sandbox. */
 export const isWithheld = (
   server: ServerIdentity,
-  template: Pick<TemplateInfo, "origin_sandbox_id" | "labels">,
+  template: Pick<TemplateInfo, "origin_sandbox_id" | "image" | "labels">,
 ): boolean =>
-  (template.origin_sandbox_id !== "" || PARENT_IMAGE_LABEL in template.labels) &&
+  (template.origin_sandbox_id !== "" || template.image?.parent !== undefined) &&
   !mayUse(server, template);
 
 /** For a name that the agent has chosen, before anything is read. @throws AppError forbidden */

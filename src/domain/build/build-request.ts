@@ -196,16 +196,19 @@ export function assertBuild(request: BuildTemplateRequest): void {
     if (request[field] === undefined) continue;
     problems.push({ pointer: `/${field}`, detail: "excludes as_image" });
   }
+  if (request.parent_image !== undefined && request.as_image !== true) {
+    problems.push({ pointer: "/parent_image", detail: "needs as_image" });
+  }
   assertNoProblems([...problems, ...copiesProblems(request), ...restrictionProblems(request)]);
 }
 
 /**
- * Returns the stored form of the request: without password and request id. The platform and the
- * options for storage are in the fields that all jobs have for them.
+ * Returns the stored form of the request: without password and request id. The platform, the parent
+ * image and the options for storage are in the fields that all jobs have for them.
  */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, platform: _job, ...stored } = request;
-  return withoutFields(stored, ...STORAGE_FIELDS);
+  return withoutFields(stored, "parent_image", ...STORAGE_FIELDS);
 }
 
 /** The image or template from which the result begins. */

@@ -219,6 +219,12 @@ export const buildTemplateSchema = z.strictObject({
         "stored on demand, and it expires if it has no name. Repeating an unchanged build that " +
         "is based on templates returns a finished job with the same template",
     ),
+  parent_image: shortTextSchema
+    .optional()
+    .describe(
+      "with as_image: marks the image as the commit of a container, and has the id of that " +
+        "container's image",
+    ),
   registry_username: shortTextSchema
     .optional()
     .describe("login for the registry of the first image; other registries do not get it"),

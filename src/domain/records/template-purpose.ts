@@ -41,6 +41,9 @@ export const templatePurposeSchema = z.object({
         .describe("`digest` was recorded by the conversion, and so matches the converted files"),
       identity: imageIdentitySchema.optional(),
       build_key: shortTextSchema.optional().describe("hash of the build that made the image"),
+      parent: shortTextSchema
+        .optional()
+        .describe("after `docker commit`: the id of the container's image"),
       derived: z
         .boolean()
         .optional()

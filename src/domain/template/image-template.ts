@@ -80,9 +80,6 @@ export const tcpPorts = (exposed: readonly string[] = []): number[] =>
     .filter((port) => port >= 1 && port <= 65_535)
     .sort((a, b) => a - b);
 
-/** A label of the template, because a label of the image would pass to the images built on it. */
-export const PARENT_IMAGE_LABEL = "templatecenter.parent-image";
-
 export const imageInfoSchema = z.object({
   template_id: z.string(),
   names: z.array(z.string()).describe("the image's names, as normalised references"),

@@ -1,12 +1,14 @@
 /**
  * Releases up to 0.3.0 keep the purpose of a template in its labels. 0.4.0 and 0.5.0 write both the
- * labels and the fields. A bundle has only the labels, whichever release has made it.
+ * labels and the fields, but keep the parent of a committed image only in a label. A bundle has only
+ * the labels, whichever release has made it.
  */
 import { isDeepStrictEqual } from "node:util";
 import {
   type JobRecord,
   type TemplatePurpose,
   type TemplateRecord,
+  isImage,
   withoutFields,
   withoutUndefined,
 } from "../../domain/index.ts";
@@ -17,6 +19,7 @@ const KEY_LABEL = "templatecenter.run";
 /** Present with every purpose, and blank for an image that a build has made. */
 const DIGEST_LABEL = "templatecenter.run.digest";
 const EMPTY_LABEL = "templatecenter.volume-files";
+const PARENT_LABEL = "templatecenter.parent-image";
 
 function readPurpose({ purpose, image }: TemplatePurpose, labels: Labels): TemplatePurpose {
   const key = labels[KEY_LABEL];
@@ -31,8 +34,8 @@ function readPurpose({ purpose, image }: TemplatePurpose, labels: Labels): Templ
 }
 
 function withoutPurposeLabels(labels: Labels): Labels {
-  const { [KEY_LABEL]: _key, [DIGEST_LABEL]: _digest, [EMPTY_LABEL]: _empty, ...others } = labels;
-  return others;
+  const purposeLabels = [KEY_LABEL, DIGEST_LABEL, EMPTY_LABEL, PARENT_LABEL];
+  return Object.fromEntries(Object.entries(labels).filter(([key]) => !purposeLabels.includes(key)));
 }
 
 const omitKeyLabel = ({ [KEY_LABEL]: _key, ...others }: Labels): Labels => others;
@@ -41,20 +44,27 @@ function addPurposeLabels(labels: Labels | undefined, { purpose, image }: Templa
   const all = { ...labels };
   if (image?.key !== undefined) all[KEY_LABEL] = image.key;
   all[DIGEST_LABEL] = image?.digest ?? "";
+  if (image?.parent !== undefined) all[PARENT_LABEL] = image.parent;
   if (purpose === "empty") all[EMPTY_LABEL] = "true";
   return all;
+}
+
+function withParent<T extends TemplatePurpose>(record: T, labels: Labels | undefined): T {
+  const parent = labels?.[PARENT_LABEL];
+  if (parent === undefined || !isImage(record) || record.image?.parent !== undefined) return record;
+  return { ...record, image: { ...record.image, parent } };
 }
 
 /** The labels stay, because the template was listed with them. Nothing else reads them. */
 export function upgradeTemplatePurpose(template: TemplateRecord): TemplateRecord {
   const { labels, purpose, origin_sandbox_id = "" } = template;
-  if (labels?.[DIGEST_LABEL] === undefined) return template;
+  if (labels?.[DIGEST_LABEL] === undefined) return withParent(template, labels);
   // A commit may have inherited the labels, and is no image.
   if (purpose === undefined && origin_sandbox_id !== "") return template;
   const madeFor = readPurpose(template, labels);
   const hasLostName = madeFor.image !== undefined && madeFor.image.key === undefined;
   const kept = hasLostName ? omitKeyLabel(labels) : labels;
-  const present = { ...template, ...madeFor, labels: kept };
+  const present = withParent({ ...template, ...madeFor, labels: kept }, labels);
   return isDeepStrictEqual(present, template) ? template : present;
 }
 
@@ -63,7 +73,7 @@ export function upgradeJobPurpose(job: JobRecord): JobRecord {
   const { labels: stored, ...rest } = job.request;
   const labels = withoutPurposeLabels(stored);
   const request = Object.keys(labels).length === 0 ? rest : { ...rest, labels };
-  return { ...job, ...readPurpose(job, stored), request };
+  return withParent({ ...job, ...readPurpose(job, stored), request }, stored);
 }
 
 /** @param madeFor differs from the template's own fields for a variant, which has no `image` */

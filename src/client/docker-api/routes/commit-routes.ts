@@ -5,7 +5,6 @@ import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import {
   type BuildTemplateRequest,
-  PARENT_IMAGE_LABEL,
   fromDockerHealthCheck,
   isMainRunning,
   parseReference,
@@ -110,7 +109,7 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
   ];
   const complete = ({ image_changes: changed = {}, ...request }: BuildTemplateRequest) => ({
     ...request,
-    labels: { [PARENT_IMAGE_LABEL]: parentId },
+    parent_image: parentId,
     image_changes: {
       health_check: fromDockerHealthCheck(given.Healthcheck ?? own.Healthcheck, {}) ?? null,
       stop_signal: given.StopSignal || own.StopSignal,

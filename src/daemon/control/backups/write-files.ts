@@ -11,7 +11,7 @@ export class FileWriter {
   /** Of images and full memories. */
   readonly #digests = new Set<string>();
 
-  /** @param isShared each chunk is written once; otherwise files are whole, as 0.4.0 reads them */
+  /** @param isShared each chunk is written once; otherwise each file is whole */
   constructor({ isShared }: { readonly isShared: boolean }) {
     this.#origins = isShared ? new ChunkOrigins() : undefined;
   }

@@ -48,7 +48,7 @@ export class ContentScrub {
     });
   }
 
-  /** Hashes each file once. Also stores the files of earlier releases and copied data folders. */
+  /** Hashes each file once. Also adds the files that the store lacks, as in a copied data folder. */
   async round(options: HashOptions): Promise<void> {
     const { files, content } = this.#deps;
     const seen = new Set<string>();

@@ -11,6 +11,7 @@ import {
   type RegistryCredentials,
   type ReservedBuild,
   type StoredBuild,
+  type TemplatePurpose,
   type TemplateService,
   assertBuild,
   assertClusterCapability,
@@ -191,9 +192,26 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
   }
 }
 
+type ImageUse = "image" | "derived image" | "empty";
+
+function describePurpose(
+  request: BuildTemplateRequest,
+  platform: string | undefined,
+  use: ImageUse,
+): TemplatePurpose {
+  if (use === "empty") return { purpose: "empty" };
+  // Without a key, no earlier image takes the place of a commit.
+  const { parent_image: parent } = request;
+  if (parent !== undefined) return { purpose: "image", image: { parent } };
+  const build_key = toBuildKey(storedBuild(request), platform);
+  if (build_key === undefined) return { purpose: "image" };
+  if (use === "derived image") return { purpose: "image", image: { build_key, derived: true } };
+  return { purpose: "image", image: { build_key } };
+}
+
 /**
  * @param reserved id of a job from `reserveBuild`
- * @param purpose of the template, if the request has `as_image`
+ * @param use of the template, if the request has `as_image`
  * @returns the job's id
  * @throws AppError invalid_request, invalid_image_reference, template_not_found, no_template_nodes,
  * driver_unsupported, job_not_found, job_not_active, no_quorum
@@ -203,7 +221,7 @@ export async function submitBuild(
   requested: BuildTemplateRequest,
   context: CallContext,
   reserved?: string,
-  use: "image" | "derived image" | "empty" = "image",
+  use: ImageUse = "image",
 ): Promise<string> {
   const isByDefault = deps.onDemandBuilds && requested.as_image !== true;
   assertBuild({ ...(isByDefault && { on_demand: true }), ...requested });
@@ -225,13 +243,7 @@ export async function submitBuild(
   const { on_demand = !asImage && deps.onDemandBuilds } = request;
   const wanted = toImageRequest({ ...request, on_demand }, describeSource(build));
   const platform = checkPlatform(deps.nodes.all(), request);
-  const purpose = use === "empty" ? use : "image";
-  const derived = use === "derived image" && { derived: true };
-  const build_key =
-    asImage && purpose === "image" ? toBuildKey(build, platform.platform) : undefined;
-  const madeFor = asImage
-    ? { purpose, ...(build_key !== undefined && { image: { build_key, ...derived } }) }
-    : {};
+  const madeFor = asImage ? describePurpose(request, platform.platform, use) : {};
   const image = normalizeFromImage(
     asImage ? toBuiltImage(wanted, deps.nodes.all(), madeFor) : wanted,
   );
@@ -248,7 +260,7 @@ export async function submitBuild(
     writable_layer_size: image.writable_layer_size,
     network_type: image.network_type ?? "tap",
   };
-  if (reserved === undefined && build_key !== undefined) {
+  if (reserved === undefined && madeFor.image?.build_key !== undefined) {
     const repeated = { ...createJob(deps, context, {}), ...fields };
     if (await reuseImage(deps, repeated, build)) return repeated.job_id;
   }

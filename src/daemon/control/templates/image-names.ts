@@ -1,7 +1,6 @@
 /** Lists, names and removes the images of a project. */
 import {
   AppError,
-  PARENT_IMAGE_LABEL,
   type CallContext,
   type ImageInfo,
   type RemovedImage,
@@ -170,7 +169,7 @@ export class ImageNames {
         names,
         source: findPinnedReference(catalog, template),
         identity: template.image?.identity,
-        parent: template.labels?.[PARENT_IMAGE_LABEL],
+        parent: template.image?.parent,
         is_booted: isImage(template) ? undefined : true,
         rootfs_digest: artifact.digest || undefined,
         created_at,

@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import { formatLine, parseLine } from "../../../../src/daemon/control/backups/record-lines.ts";
 import {
   ENTRY_SCHEMAS,
+  type JobRecord,
   type NetworkRecord,
   type StoredBuild,
   parseStoredBuild,
@@ -22,6 +23,7 @@ import {
 
 const KEY = "templatecenter.run";
 const DIGEST = "templatecenter.run.digest";
+const PARENT = "templatecenter.parent-image";
 
 test.each([
   ["an image of 0.3.0", "template", imageOf030],
@@ -72,6 +74,19 @@ describe("the purpose of a template", () => {
     const { digest = "" } = imageOf050.image ?? {};
     const unnamed = upgradeRecord("template", { ...imageOf050, image: { digest } });
     expect(unnamed.labels).toEqual({ [DIGEST]: digest });
+  });
+
+  test("has the parent of a committed image, which 0.5.0 and bundles keep in a label", () => {
+    const labels = { [DIGEST]: "", [PARENT]: "sha256:1" };
+    const present = upgradeRecord("template", withLabels(labels));
+    expect(present.image).toEqual({ parent: "sha256:1" });
+    expect(upgradeRecord("template", present)).toBe(present);
+    expect(toPreviousRecord("template", { ...present, labels: {} }).labels).toEqual(labels);
+
+    const stored = { ...pullOf030, request: { ...pullOf030.request, labels } } as JobRecord;
+    const job = upgradeRecord("job", stored);
+    expect([job.image, job.request?.labels]).toEqual([{ parent: "sha256:1" }, undefined]);
+    expect(toPreviousRecord("job", job).request).toEqual(stored.request);
   });
 
   test("stays when a user has removed all labels", () => {

@@ -81,6 +81,7 @@ test.each([
 
 test.each([
   [{ copies: 3 }, "copies needs on_demand"],
+  [{ parent_image: "sha256:0" }, "parent_image needs as_image"],
   [{ as_image: true, on_demand: false }, "on_demand excludes as_image"],
 ])("the options %j are refused", async (options, text) => {
   const deps = createDeps(memoryRecords(await openMemoryCatalog()));
