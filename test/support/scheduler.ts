@@ -93,12 +93,14 @@ export async function simulateScheduler(
     loads: new Loads({ fetchLoad, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn,
     listMembers: () => [],
-    findTemplate: (id) => id,
-    readRequest: () => undefined,
-    assertUsable: () => undefined,
-    // A volume has the name of its node.
-    findVolumeNode: async (name) => name,
-    locateVolume: async (name) => nodeIds.find((id) => name.startsWith(`${id}-`)),
+    lookups: {
+      findTemplate: (id) => id,
+      readRequest: () => undefined,
+      assertUsable: () => undefined,
+      // A volume has the name of its node.
+      findVolumeNode: async (name) => name,
+      locateVolume: async (name) => nodeIds.find((id) => name.startsWith(`${id}-`)),
+    },
     refuseWhenDraining: () => undefined,
     random: realRandom,
     log,

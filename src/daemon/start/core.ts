@@ -6,7 +6,7 @@ import { parseNodeLabel, type HostIsolation } from "../../domain/index.ts";
 import type { SharedPort } from "../../gossip/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
 import { logRename } from "../control/records/former-name.ts";
-import type { HostLoad } from "../control/scheduler/local-starts.ts";
+import type { HostLoad } from "../control/lifecycle/local-starts.ts";
 import { RETRY, type WorkQueue } from "../../system/work/work-queue.ts";
 import { listOwnArchitectures } from "../host/architecture.ts";
 import { guestNetworkMode } from "../host/guest-network.ts";

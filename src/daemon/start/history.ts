@@ -5,7 +5,7 @@ import { HistoryLog, type HistoryFiles } from "../control/history/history-log.ts
 import { createHistoryService } from "../control/history/history-service.ts";
 import { HistoryRecorder, type HostUse } from "../control/history/recorder.ts";
 import { SandboxSampler } from "../control/history/sandbox-sampler.ts";
-import type { HostLoad } from "../control/scheduler/local-starts.ts";
+import type { HostLoad } from "../control/lifecycle/local-starts.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 

@@ -3,7 +3,6 @@ import { findConcurrency, type TemplateService } from "../../domain/index.ts";
 import { AutoStarts } from "../control/lifecycle/auto-starts.ts";
 import { createGuests } from "../control/lifecycle/guests.ts";
 import { ContainerVolumes } from "../control/lifecycle/folder-volumes/container-volumes.ts";
-import { createSandboxService } from "../control/lifecycle/sandbox-service.ts";
 import { StartSources } from "../control/lifecycle/start-sources.ts";
 import { SandboxStarts } from "../control/lifecycle/starts.ts";
 import { openVolume } from "../control/lifecycle/volume-guest.ts";
@@ -40,7 +39,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
   const { catalog, records, facts, hub, transport, members, nodes, isInTouch } = state;
   const { readNodeCertificates, volumes, inventory, projects, quotas } = state;
   const { sandboxes, replicas, sandboxRpc, volumeService, cleanupPlans } = runtime;
-  const { leases, diskHolders, driver, forwarder, egress, requestLog } = runtime;
+  const { leases, diskHolders, driver, forwarder, egress } = runtime;
   const { templates, moves, refuseWhenDraining } = given;
   const { absentDeletions, wasDeleted } = given.durability;
   const packets = new PacketSwitch({
@@ -194,17 +193,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     packets,
     networkMembers,
     volumeServer,
-    local: createSandboxService({
-      records,
-      sandboxes,
-      sandboxRpc,
-      cleanupPlans,
-      egress,
-      requestLog,
-      refuseWhenDraining,
-      starts,
-      containerVolumes,
-    }),
+    containerVolumes,
     guests: createGuests({
       clock,
       sandboxes,

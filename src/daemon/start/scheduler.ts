@@ -5,22 +5,22 @@ import type {
   TemplateService,
   VolumeService,
 } from "../../domain/index.ts";
-import { createPlacedSandboxes } from "../control/cluster/placement/placed-sandboxes.ts";
 import { createPlacedVolumes } from "../control/cluster/placement/placed-volumes.ts";
 import { createStartLookups } from "../control/cluster/placement/start-lookups.ts";
-import type { LocalSandboxService } from "../control/lifecycle/sandbox-service.ts";
+import { LocalStarts, type HostLoad } from "../control/lifecycle/local-starts.ts";
+import { createSandboxService } from "../control/lifecycle/sandbox-service.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Moves } from "../control/ownership/moves/moves.ts";
 import { countHandovers } from "../control/replicas/image-handovers.ts";
-import { traceSandboxes, type AwaitResponse } from "../control/lifecycle/sandbox-traces.ts";
+import { SandboxTraces, type AwaitResponse } from "../control/lifecycle/sandbox-traces.ts";
 import type { AdmittedWork } from "../control/scheduler/admitted-work.ts";
 import { Candidates } from "../control/scheduler/candidates.ts";
 import { Loads } from "../control/scheduler/loads.ts";
-import { LocalStarts, type HostLoad } from "../control/scheduler/local-starts.ts";
 import { createReadContents, type ReadContents } from "../control/scheduler/node-contents.ts";
 import { createSchedulerRpc, type SchedulerRpc } from "../control/scheduler/scheduler-rpc.ts";
 import { Scheduler } from "../control/scheduler/start.ts";
 import { withIgnoredOptions } from "../../runtime/old-guests/index.ts";
+import type { Lifecycle } from "./lifecycle.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
@@ -28,7 +28,7 @@ interface SchedulingDeps {
   readonly admitted: AdmittedWork;
   readonly moves: Moves;
   readonly durability: Durability;
-  readonly local: LocalSandboxService;
+  readonly lifecycle: Pick<Lifecycle, "starts" | "containerVolumes">;
   readonly templates: Pick<TemplateService, "get" | "resolve">;
   readonly host: HostLoad;
   readonly leaving: () => NodeContents["leaving"];
@@ -52,10 +52,13 @@ export function createScheduling(
   const { log, clock, random, tracer, nodeId, catalog, records, transport } = state;
   const { members, liveness, nodes, catchUp, formation, inventory } = state;
   const { admitted, moves, durability, templates, host, leaving, refuseWhenDraining } = given;
-  const { volumeService } = runtime;
-  const { service: local, awaitResponse } = traceSandboxes(tracer, given.local, runtime.sandboxes);
-  const starts = new LocalStarts({
-    local,
+  const { starts, containerVolumes } = given.lifecycle;
+  const { volumeService, sandboxRpc, cleanupPlans, egress, requestLog } = runtime;
+  const traces = tracer && new SandboxTraces(tracer, runtime.sandboxes);
+  const localStarts = new LocalStarts({
+    starts,
+    containerVolumes,
+    traces,
     volumes: volumeService,
     admitted,
     sandboxes: runtime.sandboxes,
@@ -69,7 +72,7 @@ export function createScheduling(
     transport,
     members,
     catchUp,
-    starts,
+    starts: localStarts,
     onNodeLost: (wanted, listener) =>
       nodes.onChange((changed) => {
         if (!members.has(wanted) || (changed === wanted && !liveness.isUp(wanted))) listener();
@@ -90,24 +93,26 @@ export function createScheduling(
     nodeId,
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
-    startOn: (target, request, context, options) => rpc.start(target, request, context, options),
+    lookups,
+    startOn: rpc.start,
     listMembers: () => nodes.all(),
-    findVolumeNode: lookups.findVolumeNode,
-    findTemplate: lookups.findTemplate,
-    readRequest: lookups.readRequest,
-    assertUsable: lookups.assertUsable,
-    locateVolume: lookups.locateVolume,
     refuseWhenDraining,
   });
-  const sandboxes = createPlacedSandboxes({
+  const sandboxes = createSandboxService({
     records,
     nodes,
-    admitted,
+    sandboxes: runtime.sandboxes,
+    sandboxRpc,
+    cleanupPlans,
+    egress,
+    requestLog,
     moves,
     durability,
-    local,
     starts,
+    containerVolumes,
+    localStarts,
     scheduler,
+    refuseWhenDraining,
     withIgnoredOptions,
   });
   const volumes = createPlacedVolumes({
@@ -120,7 +125,6 @@ export function createScheduling(
     volumeService,
     createOn: rpc.createVolume,
   });
-  const { listLocal } = local;
   const contents = createReadContents({
     catalog,
     transport,
@@ -128,10 +132,16 @@ export function createScheduling(
     nodes,
     inventory,
     countHandovers: () => countHandovers({ catalog, records }, nodes),
-    listLocal,
+    listLocal: sandboxes.listLocal,
     starts: admitted,
     evacuation: moves.evacuation,
     leaving,
   });
-  return { sandboxes, volumes, contents, fetchLoad: rpc.load, awaitResponse };
+  return {
+    sandboxes,
+    volumes,
+    contents,
+    fetchLoad: rpc.load,
+    awaitResponse: traces?.awaitResponse,
+  };
 }

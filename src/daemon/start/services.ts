@@ -31,7 +31,7 @@ import { allCaughtUp } from "../control/replicas/template-results.ts";
 import type { SandboxGuests } from "../control/lifecycle/guests.ts";
 import { locateOnBusyNodes } from "../control/sandboxes/cluster/locate.ts";
 import { AdmittedWork } from "../control/scheduler/admitted-work.ts";
-import type { HostLoad } from "../control/scheduler/local-starts.ts";
+import type { HostLoad } from "../control/lifecycle/local-starts.ts";
 import { createSecretService } from "../control/secrets/secret-service.ts";
 import { SecretUserFinder } from "../control/secrets/secret-users.ts";
 import { listStranded } from "../control/snapshots/snapshot-copies.ts";
@@ -266,7 +266,7 @@ export function createControl(
     moves,
     durability,
     refuseWhenDraining,
-    local: lifecycle.local,
+    lifecycle,
     admitted,
     host,
     leaving: () => leaving.status(),

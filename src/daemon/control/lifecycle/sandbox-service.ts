@@ -1,4 +1,7 @@
-/** Checks requests that start, change and delete this node's sandboxes, and lists sandboxes. */
+/**
+ * The API's service for sandboxes. A new sandbox goes to the scheduler. Requests for an existing
+ * sandbox have been forwarded to its node before they come here, unless that node is absent.
+ */
 import {
   AppError,
   assertMayWorkIn,
@@ -11,19 +14,29 @@ import {
   isAppError,
   sandboxKeys,
   selectSandboxes,
+  toSandboxInfo,
+  withContainerSize,
+  type RunSandboxRequest,
   type SandboxService,
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { planNetworks } from "../networks/network-starts.ts";
+import type { Durability } from "../ownership/copies/durability.ts";
+import { toOrder, type Moves } from "../ownership/moves/moves.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import type { Scheduler } from "../scheduler/start.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import { RequestLog } from "../secrets/request-log.ts";
 import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
 import type { ContainerVolumes } from "./folder-volumes/container-volumes.ts";
+import type { LocalStarts } from "./local-starts.ts";
 import type { SandboxStarts } from "./starts.ts";
 
-export interface SandboxServiceDeps extends NodeDeps<"records"> {
+export interface SandboxServiceDeps extends NodeDeps<"records" | "nodes"> {
+  readonly scheduler: Scheduler;
+  readonly localStarts: Pick<LocalStarts, "fork" | "onMonitoredStart">;
   readonly starts: SandboxStarts;
   readonly containerVolumes: ContainerVolumes;
   readonly egress: Pick<EgressPolicies, "plan" | "planChange" | "refresh" | "check">;
@@ -31,12 +44,17 @@ export interface SandboxServiceDeps extends NodeDeps<"records"> {
   readonly sandboxes: Sandboxes;
   readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list" | "listSummaries">;
   readonly cleanupPlans: Pick<CleanupPlans, "awaitCleanup">;
+  readonly moves: Pick<Moves, "moveSandbox">;
+  readonly durability: Pick<Durability, "absentDeletions" | "lostSandboxes">;
+  /** Warns of the options that an agent of that version ignores. */
+  readonly withIgnoredOptions: (
+    sandbox: SandboxInfo,
+    request: RunSandboxRequest,
+    agentVersion: string,
+  ) => SandboxInfo;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
 }
-
-/** Its `run` starts the sandbox on this node. Only the scheduler calls it. */
-export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "move" | "recover">;
 
 /** A request without any field can only mean that no rules shall be left. */
 const orReplace = <Change extends object>(change: Change): Change | { replace: true } =>
@@ -49,9 +67,13 @@ function findDroppedRules({ rules }: EgressUpdate, dialect: RuleDialect | undefi
   return rules.length === 0 ? () => true : undefined;
 }
 
-export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
+export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
   const { containerVolumes, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
-  const get: SandboxService["get"] = (id, { all = false } = {}) => {
+  const { nodes, scheduler, localStarts, moves } = deps;
+  const { absentDeletions, lostSandboxes } = deps.durability;
+  const get: SandboxService["get"] = (id, { all = false, unreachable = false } = {}) => {
+    const absent = unreachable ? absentDeletions.findSandbox(id) : undefined;
+    if (absent !== undefined) return { ...toSandboxInfo(absent), unreachable: true };
     // A project's callers also name an id with their project.
     const { project, name } = splitName(id);
     const found =
@@ -90,15 +112,31 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     },
     listSummaries: (filter) => sandboxRpc.listSummaries(filter),
     stats: (idOrName) => sandboxes.measure(idOrName),
-    async run(request, context) {
-      const adapted = await containerVolumes.adaptRequest(request, context);
-      return starts.create(adapted, context);
+    async run(given, context, options = {}) {
+      const { request, preferredNode } = given.networks
+        ? await planNetworks(deps, given, context)
+        : { request: given };
+      const sized = withContainerSize(request, () =>
+        nodes.all().filter(({ healthy, drained }) => healthy && !drained),
+      );
+      const started = await scheduler.run(sized, context, { ...options, preferredNode });
+      const node = nodes.get(started.node_id);
+      if (node === undefined) return started;
+      return deps.withIgnoredOptions(started, request, node.agent_version);
     },
+    onMonitoredStart: (listener) => localStarts.onMonitoredStart(listener),
     awaitCleanup: deps.cleanupPlans.awaitCleanup,
-    async delete(id, { actor, caller }, { volumes } = {}) {
+    async delete(id, context, options) {
+      const absent = absentDeletions.findSandbox(id);
+      if (absent !== undefined) return absentDeletions.deleteSandbox(absent, context, options);
+      const { actor, caller } = context;
       if (caller !== undefined) assertMayWorkIn(caller, get(id));
       // The role `use` can neither create nor delete volumes.
-      await containerVolumes.remove(id, actor, caller?.role === "use" ? undefined : volumes);
+      await containerVolumes.remove(
+        id,
+        actor,
+        caller?.role === "use" ? undefined : options?.volumes,
+      );
     },
     async resume(id, request) {
       refuseWhenDraining();
@@ -127,10 +165,9 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         throw error;
       });
     },
-    async fork(id, request) {
-      refuseWhenDraining();
-      return starts.fork(id, request);
-    },
+    fork: (id, request) => localStarts.fork(id, request),
+    move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),
+    recover: (id, request) => lostSandboxes.recover(id, request),
     setEgress(id, update, { caller }, dialect) {
       const drops = findDroppedRules(update, dialect);
       return applyEgress(id, (before, project) =>

@@ -23,7 +23,6 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { wasNeverSent } from "../rpc/fail-fast.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { LocalStarts } from "./local-starts.ts";
 import { createRetryIfBehind } from "../records/catch-up.ts";
 
 const word = z.string().max(1_024);
@@ -108,10 +107,21 @@ export interface SchedulerRpc {
   ) => Promise<VolumeInfo>;
 }
 
+/** This node as the target of any scheduler: see `lifecycle/local-starts.ts`. */
+export interface StartTarget {
+  load(templateId: string): Promise<NodeLoad>;
+  start(
+    request: RunSandboxRequest,
+    context: CallContext,
+    options: StartOptions,
+  ): Promise<SandboxInfo>;
+  createVolume(request: CreateVolumeRequest, context: CallContext): Promise<VolumeInfo>;
+}
+
 export interface SchedulerRpcDeps extends NodeDeps<
   "clock" | "random" | "tracer" | "transport" | "members" | "catchUp"
 > {
-  readonly starts: LocalStarts;
+  readonly starts: StartTarget;
   /** Calls back when the node is found dead or is removed. The result ends the watch. */
   readonly onNodeLost: (nodeId: string, listener: () => void) => () => void;
 }

@@ -39,11 +39,8 @@ import { noMemoryError, type Loads } from "./loads.ts";
 import { type ListMembers, assertFieldsKnown, limitToRuleChangers } from "./new-fields.ts";
 import type { StartOnNode } from "./scheduler-rpc.ts";
 
-export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
-  readonly candidates: Candidates;
-  readonly loads: Loads;
-  readonly listMembers: ListMembers;
-  readonly startOn: StartOnNode;
+/** What the scheduler asks about the templates and volumes that a request names. */
+export interface StartLookups {
   /**
    * Returns the id of a template or snapshot that the caller may run.
    * @throws AppError template_not_found, forbidden
@@ -60,6 +57,14 @@ export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
   readonly findVolumeNode: (name: string, context: CallContext, named?: string) => Promise<string>;
   /** Returns undefined for a volume that no responding node has. */
   readonly locateVolume: (name: string, context: CallContext) => Promise<string | undefined>;
+}
+
+export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
+  readonly candidates: Candidates;
+  readonly loads: Loads;
+  readonly lookups: StartLookups;
+  readonly listMembers: ListMembers;
+  readonly startOn: StartOnNode;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
 }
@@ -169,15 +174,15 @@ export class Scheduler {
     context: CallContext,
     options: StartOptions,
   ): Promise<StartPlan> {
-    const { nodeId: self, findTemplate, refuseWhenDraining } = this.#deps;
+    const { nodeId: self, lookups, refuseWhenDraining } = this.#deps;
     refuseWhenDraining();
     assertNoProblems(labelProblems(request.labels));
     if (request.network !== undefined) assertNetworkChange(request.network, "/network");
     if (hasRestartPolicy(request) && request.delete_when !== undefined) {
       assertNoProblems([{ pointer: "/restart", detail: "cannot be combined with delete_when" }]);
     }
-    const template_id = findTemplate(request.template_id, context);
-    const template = this.#deps.readRequest(template_id);
+    const template_id = lookups.findTemplate(request.template_id, context);
+    const template = lookups.readRequest(template_id);
     assertFieldsKnown(request, template, this.#deps.listMembers);
     const platform = this.#deps.candidates.checkArchitecture(template_id, readPlatform(request));
     const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
@@ -297,14 +302,14 @@ export class Scheduler {
     refusals: Map<string, AppError>,
     send: (node: Candidate) => Promise<T>,
   ): Promise<T> {
-    const { candidates, loads, random, nodeId: self } = this.#deps;
+    const { candidates, loads, lookups, random, nodeId: self } = this.#deps;
     const describe = (nodeId: string) =>
       refusals.has(nodeId) ? undefined : candidates.describe(nodeId, template_id, platform);
     for (let count = CHOICES; ; count *= SAMPLE_GROWTH) {
       const sample = sampleNodes({ nodeIds: candidates.nodeIds(), describe, needs, count, random });
       const [first] = sample;
       if (first === undefined) {
-        if (needs.nodeId === undefined) this.#deps.assertUsable(template_id, { boot });
+        if (needs.nodeId === undefined) lookups.assertUsable(template_id, { boot });
         throw placementError(template_id, candidates.all(template_id, platform), needs, refusals);
       }
       if (sample.length === 1 && first.nodeId === self) return send(first);
@@ -341,7 +346,7 @@ export class Scheduler {
     context: CallContext,
   ): Promise<string | undefined> {
     const found = await Promise.all(
-      listVolumeNames({ mounts }).map((name) => this.#deps.locateVolume(name, context)),
+      listVolumeNames({ mounts }).map((name) => this.#deps.lookups.locateVolume(name, context)),
     );
     return findCommonestNode(found.filter((nodeId) => nodeId !== undefined));
   }
@@ -357,7 +362,7 @@ export class Scheduler {
   ): Promise<string | undefined> {
     let wanted = named;
     for (const { name } of volumes) {
-      const node_id = await this.#deps.findVolumeNode(name, context, wanted);
+      const node_id = await this.#deps.lookups.findVolumeNode(name, context, wanted);
       wanted ??= node_id;
       if (node_id === wanted) continue;
       const why = named === undefined ? `${volumes[0]?.name} is on` : "the request names";

@@ -7,7 +7,7 @@ import {
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Durability } from "../../ownership/copies/durability.ts";
-import type { SchedulerDeps } from "../../scheduler/start.ts";
+import type { StartLookups } from "../../scheduler/start.ts";
 import { idOfTemplateOrSnapshot } from "../../snapshots/snapshot-names.ts";
 import { templateNames } from "../../templates/template-names.ts";
 import type { NodeVolumes } from "../../volumes/volume-service.ts";
@@ -17,11 +17,6 @@ interface LookupDeps extends NodeDeps<"nodeId" | "catalog" | "records"> {
   readonly volumeService: NodeVolumes;
   readonly durability: Pick<Durability, "lostVolumes">;
 }
-
-type StartLookups = Pick<
-  SchedulerDeps,
-  "findTemplate" | "readRequest" | "assertUsable" | "findVolumeNode" | "locateVolume"
->;
 
 export function createStartLookups(deps: LookupDeps): StartLookups {
   const { nodeId, catalog, templates, volumeService, durability } = deps;

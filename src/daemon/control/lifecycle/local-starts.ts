@@ -1,18 +1,23 @@
-/** Starts sandboxes and creates volumes here for any node's scheduler, and reports the load. */
+/** Admits this node's new sandboxes and volumes, whichever node has placed them, and reports the load. */
 import type {
   CallContext,
   CreateVolumeRequest,
+  ForkSandboxRequest,
+  ForkedSandbox,
   NodeLoad,
   RunSandboxRequest,
   SandboxInfo,
   StartOptions,
   VolumeInfo,
   VolumeService,
-  SandboxService,
 } from "../../../domain/index.ts";
 import type { MemoryAdmission } from "../sandboxes/admission/memory-admission.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import type { AdmittedWork } from "./admitted-work.ts";
+import type { AdmittedWork } from "../scheduler/admitted-work.ts";
+import type { StartTarget } from "../scheduler/scheduler-rpc.ts";
+import type { ContainerVolumes } from "./folder-volumes/container-volumes.ts";
+import type { SandboxTraces } from "./sandbox-traces.ts";
+import type { SandboxStarts } from "./starts.ts";
 
 export interface HostLoad {
   readonly cpuCount: number;
@@ -22,7 +27,10 @@ export interface HostLoad {
 }
 
 export interface LocalStartDeps {
-  readonly local: Pick<SandboxService, "run">;
+  readonly starts: Pick<SandboxStarts, "create" | "fork">;
+  readonly containerVolumes: Pick<ContainerVolumes, "adaptRequest">;
+  /** Absent when tracing is off. */
+  readonly traces: SandboxTraces | undefined;
   readonly volumes: Pick<VolumeService, "create">;
   readonly admitted: AdmittedWork;
   readonly sandboxes: Pick<Sandboxes, "tokens" | "countVcpus">;
@@ -30,7 +38,7 @@ export interface LocalStartDeps {
   readonly host: HostLoad;
 }
 
-export class LocalStarts {
+export class LocalStarts implements StartTarget {
   readonly #deps: LocalStartDeps;
   readonly #listeners = new Set<(sandbox: SandboxInfo) => void>();
 
@@ -44,12 +52,23 @@ export class LocalStarts {
     context: CallContext,
     { withTokens, isMonitored }: StartOptions,
   ): Promise<SandboxInfo> {
-    const { local, sandboxes } = this.#deps;
-    const sandbox = await this.#deps.admitted.admit("sandboxes", () => local.run(request, context));
+    const { admitted, containerVolumes, starts, traces, sandboxes } = this.#deps;
+    const create = async () => {
+      const adapted = await containerVolumes.adaptRequest(request, context);
+      return starts.create(adapted, context);
+    };
+    const sandbox = await admitted.admit("sandboxes", () => traces?.traceStart(create) ?? create());
     if (isMonitored === true) for (const listener of this.#listeners) listener(sandbox);
     if (withTokens !== true) return sandbox;
     const { envd, traffic } = await sandboxes.tokens(sandbox.sandbox_id, context.caller ?? context);
     return { ...sandbox, envd_token: envd, traffic_token: traffic };
+  }
+
+  /** @throws AppError as `AdmittedWork.admit` and `SandboxService.fork` */
+  fork(id: string, request: ForkSandboxRequest): Promise<ForkedSandbox[]> {
+    const { admitted, starts, traces } = this.#deps;
+    const fork = () => starts.fork(id, request);
+    return admitted.admit("sandboxes", () => traces?.traceFork(fork) ?? fork());
   }
 
   /** @throws AppError as `AdmittedWork.admit` and `VolumeService.create` */
