@@ -5,7 +5,7 @@ import { createGuests } from "../control/lifecycle/guests.ts";
 import { ContainerVolumes } from "../control/lifecycle/folder-volumes/container-volumes.ts";
 import { StartSources } from "../control/lifecycle/start-sources.ts";
 import { SandboxStarts } from "../control/lifecycle/starts.ts";
-import { openVolume } from "../control/lifecycle/volume-guest.ts";
+import { startVolumeGuest } from "../control/lifecycle/volume-guest.ts";
 import { CopiedVolumes } from "../control/mounts/copied-volumes.ts";
 import { CreatedVolumes } from "../control/mounts/created-volumes.ts";
 import { ServedMounts } from "../control/mounts/served-mounts.ts";
@@ -72,9 +72,13 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
     packets,
   });
   // The one recursion: a start mounts a served volume, whose server may start a temporary guest.
-  const open = (key: string, endServer?: () => Promise<void>) =>
-    openVolume({ random, nodes, diskHolders, templates, starts }, key, endServer);
-  const volumeServer = new VolumeServer({ clock, diskHolders, openVolume: open });
+  const openVolume = (key: string, endServer?: () => Promise<void>) =>
+    diskHolders.open(
+      key,
+      () => startVolumeGuest({ random, nodes, templates, starts }, key),
+      endServer,
+    );
+  const volumeServer = new VolumeServer({ clock, diskHolders, openVolume });
   const servedMounts = new ServedMounts({
     projectSuspensions,
     log: log.child({ module: "mounts" }),
@@ -204,7 +208,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
       packets,
       healthChecks,
       autoDelete,
-      openVolume: open,
+      openVolume,
     }),
     listUnresumed: autoStarts.listUnresumed,
     /** Starts the background work. Call this when the node can start sandboxes. */

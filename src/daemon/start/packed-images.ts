@@ -1,17 +1,15 @@
 /** The part of the composition root that keeps root filesystems in packs. */
 import type { RuntimeDriver } from "../../domain/index.ts";
-import { startImageForms } from "../control/chunks/image-forms.ts";
+import { startImageForms, isWantedInPacks } from "../control/chunks/image-forms.ts";
 import { startPackCollection } from "../control/chunks/pack-collection.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { stopAll } from "../../system/work/work-queues.ts";
 import type { State } from "./state.ts";
-import { isWantedInPacks, listBusyDigests } from "../control/chunks/packed-choice.ts";
 
 /** Call this before the node converts or fetches an image. */
 export function enablePacks(state: State, driver: Pick<RuntimeDriver, "capabilities">): void {
-  const { records, onDemand } = state;
   if (driver.capabilities.onDemand)
-    state.store.packed?.enable(isWantedInPacks({ records, onDemand }));
+    state.store.packed?.enable((artifact) => isWantedInPacks(artifact, state.onDemand));
 }
 
 /** @returns the function that stops the work */
@@ -29,8 +27,9 @@ export function startPackWork(state: State, sandboxes: Sandboxes): () => Promise
       meter,
       space,
       packed,
-      isWanted: isWantedInPacks({ records, onDemand }),
-      listBusy: () => listBusyDigests({ records, onDemand }, sandboxes.list()),
+      records,
+      onDemand,
+      listSandboxes: () => sandboxes.list(),
     }),
     startPackCollection({ clock, queues, catalog, packed, trimCache }),
   ];

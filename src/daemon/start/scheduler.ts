@@ -11,7 +11,6 @@ import { LocalStarts, type HostLoad } from "../control/lifecycle/local-starts.ts
 import { createSandboxService } from "../control/lifecycle/sandbox-service.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Moves } from "../control/ownership/moves/moves.ts";
-import { countHandovers } from "../control/replicas/image-handovers.ts";
 import { SandboxTraces, type AwaitResponse } from "../control/lifecycle/sandbox-traces.ts";
 import type { AdmittedWork } from "../control/scheduler/admitted-work.ts";
 import { Candidates } from "../control/scheduler/candidates.ts";
@@ -127,11 +126,11 @@ export function createScheduling(
   });
   const contents = createReadContents({
     catalog,
+    records,
     transport,
     members,
     nodes,
     inventory,
-    countHandovers: () => countHandovers({ catalog, records }, nodes),
     listLocal: sandboxes.listLocal,
     starts: admitted,
     evacuation: moves.evacuation,

@@ -152,7 +152,8 @@ export class ImageSupply {
   }
 
   #isDamagedHere = ({ digest }: ArtifactRecord): boolean =>
-    this.repairs.isDamaged(digest) && this.#deps.store.findDigest(digest)?.isPacked === true;
+    this.#deps.imageDamage.isDamaged(digest) &&
+    this.#deps.store.findDigest(digest)?.isPacked === true;
 
   #listHolders({ artifact_id: id }: ArtifactRecord): string[] {
     const holdings = [...this.#deps.catalog.list("holding", { id })];
@@ -248,7 +249,7 @@ export class ImageSupply {
 
   #toDamageError(artifact: ArtifactRecord, template: TemplateRecord | undefined, cause?: unknown) {
     const { artifact_id, digest } = artifact;
-    const why = this.repairs.findFailure(digest) ?? errorText(cause);
+    const why = this.#deps.imageDamage.findFailure(digest) ?? errorText(cause);
     const text = `${this.#name(artifact, template)} cannot be used on ${this.#deps.nodeId}: ${why}`;
     const hint = isConverted(artifact)
       ? "pull or load the image again"

@@ -72,8 +72,6 @@ export class Repairs {
   stop = (): Promise<void> => this.#runs.stop();
   listDamaged = (): string[] => this.#damage.listConfirmed();
   isRepairing = (digest: string): boolean => this.#runs.has(digest);
-  findFailure = (digest: string): string | undefined => this.#damage.findFailure(digest);
-  isDamaged = (digest: string): boolean => this.#damage.isDamaged(digest);
 
   watch(listener: (digest: string, event: RepairEvent) => void): () => void {
     this.#listeners.add(listener);

@@ -7,7 +7,6 @@ import {
   splitName,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { DiskHolders } from "../leases/disk-holders.ts";
 import type { SandboxStarts } from "./starts.ts";
 
 const ACTOR = "volume-server";
@@ -15,15 +14,10 @@ const ACTOR = "volume-server";
 export interface VolumeGuestDeps extends NodeDeps<"random" | "nodes"> {
   readonly templates: Pick<TemplateService, "ensureEmptyImage">;
   readonly starts: Pick<SandboxStarts, "create">;
-  readonly diskHolders: Pick<DiskHolders, "open">;
 }
 
-/** See `DiskHolders.open`. */
-export const openVolume = (deps: VolumeGuestDeps, key: string, endServer?: () => Promise<void>) =>
-  deps.diskHolders.open(key, () => startVolumeGuest(deps, key), endServer);
-
 /** The guest counts in the quota of the volume's project. @throws AppError as `SandboxService.run` */
-async function startVolumeGuest(
+export async function startVolumeGuest(
   { templates, random, nodes, starts }: VolumeGuestDeps,
   key: string,
 ): Promise<SandboxInfo> {

@@ -7,6 +7,8 @@ import {
   type GuestUse,
   type SandboxInfo,
   type SandboxStats,
+  type ChangeMirror,
+  hasProcess,
 } from "../../../domain/index.ts";
 import type { Sandbox, SandboxDeps } from "./state/sandbox.ts";
 
@@ -15,6 +17,8 @@ const WINDOW_MS = 250;
 const RECENT_MS = 60_000;
 /** A guest that does not respond in this time is only measured from outside. */
 const GUEST_TIMEOUT_MS = 3_000;
+/** For more running sandboxes, one call for all of the node's costs less than a call for each. */
+const MAX_SINGLE_CALLS = 8;
 const MEBIBYTE = 1_048_576;
 
 export async function measureSandbox(deps: SandboxDeps, sandbox: Sandbox): Promise<SandboxStats> {
@@ -78,3 +82,22 @@ const guestFields = (guest: GuestUse) => ({
   network_sent_bytes: guest.sentBytes,
   ...(guest.container && { container: guest.container }),
 });
+
+/** Updates the `diskBytes` of those sandboxes whose disks may have changed. */
+export async function measureDisks(
+  { driver: { disks } }: Pick<SandboxDeps, "driver">,
+  sandboxes: readonly Sandbox[],
+  mirror: ChangeMirror<number>,
+): Promise<void> {
+  const due = sandboxes
+    .filter(({ state }) => state.kind !== "starting")
+    .filter(({ info, readings }) => hasProcess(info) || readings.isDiskMeasured !== true)
+    .map((sandbox) => ({ sandbox, before: sandbox.readings }));
+  const isBatched = disks !== undefined && due.length > MAX_SINGLE_CALLS;
+  const sizes = isBatched ? await mirror.read(disks.takeSizeChanges) : undefined;
+  for (const { sandbox, before } of due) {
+    const bytes = sizes?.get(sandbox.id);
+    if (bytes === undefined) await sandbox.measureDisk();
+    else sandbox.noteDiskBytes(bytes, before);
+  }
+}

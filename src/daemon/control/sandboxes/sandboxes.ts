@@ -26,7 +26,6 @@ import {
 import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { deleteSandbox } from "./operations/deletion.ts";
-import { measureDisks } from "./background/disk-sizes.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
 import { pauseForShutdown } from "./operations/host-shutdown.ts";
@@ -57,7 +56,7 @@ import {
 } from "./operations/sandbox-network.ts";
 import { SandboxSleep } from "./background/sandbox-sleep.ts";
 import { planSnapshot, rollBackSandbox, snapshotSandbox } from "./operations/sandbox-snapshots.ts";
-import { measureSandbox } from "./sandbox-stats.ts";
+import { measureSandbox, measureDisks } from "./sandbox-stats.ts";
 import type { TokenRecipient } from "./access/sandbox-tokens.ts";
 import type { Operation, Sandbox } from "./state/sandbox.ts";
 import { isSignedWith, type SignedFile } from "./access/signed-files.ts";

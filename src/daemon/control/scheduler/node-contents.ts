@@ -5,6 +5,7 @@ import {
   nodeContentsSchema,
   type NodeContents,
   type SandboxInfo,
+  startsOnDemand,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
@@ -18,14 +19,14 @@ export const contentsProtocol = defineProtocol({
   methods: { list: { request: z.object({}), response: nodeContentsSchema } },
 });
 
-export interface ContentsDeps extends NodeDeps<"catalog" | "transport" | "members" | "nodes"> {
+export interface ContentsDeps extends NodeDeps<
+  "catalog" | "records" | "transport" | "members" | "nodes"
+> {
   readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted" | "saved">;
   readonly listLocal: () => readonly SandboxInfo[];
   readonly evacuation: () => NodeContents["evacuation"];
   readonly leaving: () => NodeContents["leaving"];
   readonly starts: Pick<AdmittedWork, "pending">;
-  /** Counts the images that other nodes still have to take over from this drained node. */
-  readonly countHandovers: () => number;
 }
 
 /** @throws AppError node_not_found */
@@ -36,6 +37,20 @@ const oldestFirst = (a: { created_at: string }, b: { created_at: string }): numb
 
 /** Nothing is lost with a temporary guest, so it delays neither a drain nor a node's removal. */
 const isLasting = ({ purpose }: Pick<SandboxInfo, "purpose">): boolean => purpose === undefined;
+
+/** Counts the on-demand templates whose only copy another node is going to take from this node. */
+function countHandovers({ catalog, records, nodes }: ContentsDeps): number {
+  const others = nodes.all().filter((node) => node.healthy && !node.drained);
+  let count = 0;
+  for (const template of records.list("template")) {
+    if (template.on_demand !== true || template.image_dropped === true) continue;
+    const holds = (nodeId: string) =>
+      catalog.get(nodeId, "holding", template.artifact_id ?? "")?.value?.complete === true;
+    if (!holds(nodes.self) || others.some(({ node_id }) => holds(node_id))) continue;
+    if (others.some((node) => startsOnDemand(template, node))) count++;
+  }
+  return count;
+}
 
 export function createReadContents(deps: ContentsDeps): ReadContents {
   const { members, nodes, inventory, starts } = deps;
@@ -56,7 +71,7 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
       throw new AppError("catalog_unavailable", `${members.self} has not found its sandboxes yet`);
     }
     const sandboxes = deps.listLocal().filter(isLasting);
-    const handovers = members.isDrained(members.self) ? deps.countHandovers() : 0;
+    const handovers = members.isDrained(members.self) ? countHandovers(deps) : 0;
     const pending = starts.pending + handovers;
     const work = { pending, evacuation: deps.evacuation(), leaving: deps.leaving() };
     const contents = { ...lastKnown(members.self), responds: true, ...work, sandboxes };

@@ -1,14 +1,17 @@
-/** Reads the configuration of an image without its layers. */
+/** Asks registries without a pull: for the configuration of an image, and whether a login is valid. */
 import {
   type ImageInspection,
   type ImageSource,
   type InspectImageRequest,
   type ResolvedImage,
   readPlatform,
+  AppError,
+  type TemplateService,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { findReach } from "../records/project-reach.ts";
 import { listCandidates, toPlatform, tryArchitectures } from "./platforms.ts";
+import type { Records } from "../records/records.ts";
 
 interface InspectDeps extends NodeDeps<"random" | "records" | "nodes"> {
   readonly source: ImageSource;
@@ -76,3 +79,17 @@ export function toInspection(
     on_build: [...(config.on_build ?? [])],
   };
 }
+
+/** Tries a caller's login from where this node would pull. */
+export const createLoginCheck =
+  ({ checkLogin }: ImageSource, records: Records): TemplateService["checkLogin"] =>
+  async (
+    { registry, registry_username: username, registry_password: password, pull_rules: rules },
+    { caller },
+    signal,
+  ) => {
+    if (checkLogin === undefined)
+      throw new AppError("registry_unavailable", "this node uses no registries");
+    const reach = findReach(records, { project: caller?.project });
+    await checkLogin(registry, { credentials: { username, password }, reach, rules, signal });
+  };
