@@ -22,7 +22,6 @@ import { createMetrics } from "../host/metrics.ts";
 import { createRecentLog } from "../host/recent-log.ts";
 import { createNotifier } from "../host/systemd.ts";
 import { RestartListener } from "../http/server/restart-listener.ts";
-import { logAccelerator } from "./accelerator-log.ts";
 import { listExtents } from "../../system/files/file-extents.ts";
 import { unusableFiles } from "./check.ts";
 import { startDaemon, type Daemon } from "./daemon.ts";
@@ -268,4 +267,30 @@ function keepManagerInformed(
     unwatch();
     timer.cancel();
   };
+}
+
+/**
+ * Logs this node's accelerator when the trial boot has chosen it, and after each change.
+ * @returns a function that ends the logging
+ */
+function logAccelerator(
+  { catalog, services, readAccelerator }: Daemon,
+  log: Log,
+  onChange: () => void,
+): () => void {
+  let last = "";
+  const check = () => {
+    const report = readAccelerator();
+    if (report === undefined || report.summary === last) return;
+    const { state, summary, advice } = report;
+    if (state === "trying" && advice === undefined) return;
+    last = summary;
+    if (advice === undefined) log.info(`accelerator: ${summary}`);
+    else log.warn(`accelerator: ${summary}`, { advice });
+    onChange();
+  };
+  check();
+  return catalog.subscribe(({ kind, id }) => {
+    if (kind === "node" && id === services.nodeId) check();
+  });
 }

@@ -9,10 +9,9 @@ import { compatRoutes } from "./compat-routes.ts";
 import { fileRoutes } from "./file-routes.ts";
 import { jobRoutes } from "./job-routes.ts";
 import { nodeRoutes } from "./node-routes.ts";
-import { previewRoute } from "./preview-route.ts";
 import { register, type CubeRoute } from "./route.ts";
 import { snapshotRoutes } from "./snapshot-routes.ts";
-import { templateRoutes } from "./template-routes.ts";
+import { templateRoutes, previewRoute } from "./template-routes.ts";
 
 export const CUBE_ROUTES: readonly CubeRoute[] = [
   ...templateRoutes,

@@ -1,6 +1,12 @@
 /** Routes for templates: lists, requests for sandboxes that become templates, names, deletion. */
 import { z } from "zod";
-import { LIMITS, createTemplateSchema, slices, type Services } from "../../../domain/index.ts";
+import {
+  LIMITS,
+  createTemplateSchema,
+  slices,
+  type Services,
+  ANNOTATIONS,
+} from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
@@ -10,10 +16,11 @@ import { readCubeBody, isOn, queryParam, required } from "./body.ts";
 import { envelopeResponse, envelope } from "./envelope.ts";
 import { fields } from "./fields.ts";
 import { sandboxRequestFields } from "./request-fields.ts";
-import { requestView } from "./request-view.ts";
+import { requestView, hostRequestView } from "./request-view.ts";
 import { AS_BAD_PARAMS } from "./codes.ts";
 import type { CubeRoute } from "./route.ts";
 import { summaryView, templateView } from "./views.ts";
+import { SandboxRequestBody } from "../v1/schemas.ts";
 
 const create: CubeRoute = {
   method: "post",
@@ -107,3 +114,23 @@ const rename: CubeRoute = {
 };
 
 export const templateRoutes: readonly CubeRoute[] = [create, show, remove, rename];
+
+/** Shows the request that a sandbox would be started with. */
+export const previewRoute: CubeRoute = {
+  method: "post",
+  path: "/cube/sandbox/preview",
+  role: "read",
+  target: "local",
+  ownership: "none",
+  async handle(deps, c) {
+    const request = await readCubeBody(deps, c, sandboxRequestFields, SandboxRequestBody);
+    const named = request.annotations?.[ANNOTATIONS.templateId];
+    const id = required(named || request.template_id, "template_id");
+    const rendered = deps.services.templates.renderRequest(id, request);
+    return envelopeResponse(c, {
+      api_request: requestView(rendered.api_request),
+      merged_request: requestView(rendered.merged_request),
+      cubelet_request: hostRequestView(rendered),
+    });
+  },
+};

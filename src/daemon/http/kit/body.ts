@@ -4,6 +4,7 @@ import type { ZodType, output } from "zod";
 import { AppError, decodeText, isTooDeep, JSON_LEVELS, LIMITS } from "../../../domain/index.ts";
 import { invalidFields } from "./response.ts";
 import type { AppContext } from "./ports.ts";
+import { isChange, routePolicy } from "./route-table.ts";
 
 const tooLarge = (limit: number): AppError =>
   new AppError("payload_too_large", `the request body is larger than ${limit} bytes`, {
@@ -64,11 +65,14 @@ function readCounted(body: Readable, limit: number = LIMITS.requestBodyBytes): P
 }
 
 /**
- * Limits the body before any handler reads it, by its declared length or by counting it.
+ * Limits the body before any handler reads it, by its declared length or by counting it. A
+ * route may have a limit of its own, and uploads have none.
  * @returns a promise only if it counts
  * @throws AppError payload_too_large
  */
-export function boundBody(c: AppContext, limit?: number): Promise<void> | undefined {
+export function limitBody(c: AppContext): Promise<void> | undefined {
+  const { upload, maxBodyBytes: limit } = routePolicy(c);
+  if (!isChange(c.req.method) || upload !== undefined) return undefined;
   checkDeclaredLength(c.req.header("content-length"), limit);
   if (c.req.header("transfer-encoding") === undefined) return undefined;
   const incoming = c.env?.incoming;

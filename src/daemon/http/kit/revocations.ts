@@ -1,6 +1,6 @@
 /** Ends streams, terminals and connections when their access token has ended, or their project is suspended. */
 import { AppError, type Clock, suspendedError, type Owned } from "../../../domain/index.ts";
-import type { AuthConfig } from "./ports.ts";
+import type { AuthConfig, AppContext, AppDeps } from "./ports.ts";
 import { isSuspended } from "./callers.ts";
 
 /** A timer notices expiry as well as revocation, and runs only while something is open. */
@@ -75,4 +75,16 @@ export function createRevocations(auth: AuthConfig, clock: Clock): Revocations {
       isChecking = true;
     },
   };
+}
+
+/** Cuts off a response, such as a terminal or an event stream, when the caller's token ends. */
+export function endWithToken(revocations: Revocations, c: AppContext, ui: AppDeps["ui"]): void {
+  const response = c.env?.outgoing;
+  if (response === undefined) return;
+  const cookies = c.req.path.startsWith("/ui/") ? c.req.header("cookie") : undefined;
+  // Only this node knows its page's sessions.
+  const visitor = cookies === undefined ? undefined : ui?.findVisitor?.(cookies);
+  if (visitor !== undefined) revocations.watch(visitor, response);
+  // For a forwarded request the first node does this, and may know a new token before this node.
+  else if (c.get("via") === undefined) revocations.watch(c.get("caller"), response);
 }

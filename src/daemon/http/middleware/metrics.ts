@@ -1,6 +1,10 @@
-/** Counts and times requests by route pattern, never by id. */
+/** Counts and times requests by route pattern, never by id, and counts those that wait or are shed. */
 import { Counter, Gauge, Histogram, type Registry } from "prom-client";
-import { createOverloadMetrics, type OverloadMetrics } from "./overload-metrics.ts";
+
+export interface OverloadMetrics {
+  shed(listener: string, kind: string): void;
+  watchWaiting(count: () => number): void;
+}
 
 export interface HttpMetrics extends OverloadMetrics {
   observe(route: string, method: string, status: number, seconds: number): void;
@@ -47,6 +51,38 @@ function registerMetrics(registry: Registry, streams: () => number): HttpMetrics
   });
   return (route, method, status, seconds) => {
     if (batch.push({ route, method, status, seconds }) === MAX_BATCH) collect();
+  };
+}
+
+const SHED = "templatecenter_http_requests_shed_total";
+const WAITING = "templatecenter_http_requests_waiting";
+
+/** A second app on the same registry replaces these metrics. */
+function createOverloadMetrics(registry: Registry): OverloadMetrics {
+  for (const name of [SHED, WAITING]) registry.removeSingleMetric(name);
+  let waiting = () => 0;
+  const shed = new Counter({
+    name: SHED,
+    help: "HTTP requests refused with 429 because the node was overloaded.",
+    labelNames: ["door", "kind"],
+    registers: [registry],
+  });
+  // A rate misses the first rejections of a series that did not exist before them.
+  for (const listener of ["tcp", "unix", "member"]) {
+    for (const kind of ["read", "change", "sandbox", "metrics"])
+      shed.inc({ door: listener, kind }, 0);
+  }
+  new Gauge({
+    name: WAITING,
+    help: "HTTP requests that have arrived and not started yet.",
+    registers: [registry],
+    collect() {
+      this.set(waiting());
+    },
+  });
+  return {
+    shed: (listener, kind) => shed.inc({ door: listener, kind }),
+    watchWaiting: (count) => void (waiting = count),
   };
 }
 

@@ -5,7 +5,6 @@
  */
 import { AppError, mapServices, type NodeFact, type Services } from "../../../domain/index.ts";
 import { projectEvents } from "./project-events.ts";
-import { projectJobs } from "./project-jobs.ts";
 import {
   projectNetworks,
   projectSandboxes,
@@ -14,7 +13,7 @@ import {
 } from "./project-sandboxes.ts";
 import { projectRefs, projectSnapshots } from "./project-snapshots.ts";
 import { projectTags } from "./project-tags.ts";
-import { projectArtifacts, projectTemplates } from "./project-templates.ts";
+import { projectArtifacts, projectTemplates, projectJobs } from "./project-templates.ts";
 import { ProjectScope } from "./project-scope.ts";
 
 type Offered = { readonly [Noun in keyof Services]?: Partial<Services[Noun]> };

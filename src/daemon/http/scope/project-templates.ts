@@ -1,5 +1,6 @@
 /**
- * Templates and their artifacts as a project sees them: it changes its own, and reads shared ones.
+ * Templates with their artifacts and jobs as a project sees them: it changes its own, and reads
+ * shared ones.
  */
 import {
   ANNOTATIONS,
@@ -18,9 +19,11 @@ import {
   maySee,
   templateSeenBy,
   invalidField,
+  type JobInfo,
+  type JobService,
 } from "../../../domain/index.ts";
 import { projectUploadName } from "../../control/builds/uploads.ts";
-import type { ProjectScope } from "./project-scope.ts";
+import { type ProjectScope, findVisible } from "./project-scope.ts";
 
 /** Reports whether a template or snapshot that the project sees has the artifact. */
 const isArtifactVisible = ({ services, project }: ProjectScope, artifact_id: string): boolean =>
@@ -157,5 +160,29 @@ export function projectArtifacts(scope: ProjectScope): Partial<ArtifactService> 
         .swarms(id === undefined ? undefined : visible(id))
         .filter(({ artifact_id }) => isArtifactVisible(scope, artifact_id))
         .map(withoutTransfers),
+  };
+}
+
+/** A project sees only its own jobs, not those of shared templates. */
+export function projectJobs(scope: ProjectScope): Partial<JobService> {
+  const { project } = scope;
+  const { jobs } = scope.services;
+  const get = (id: string): JobInfo =>
+    findVisible(
+      "job_not_found",
+      id,
+      () => jobs.get(id),
+      (job) => maySee(scope, job),
+    );
+  return {
+    get,
+    list({ template_id: named, ...filter } = {}) {
+      if (named === undefined) return jobs.list({ ...filter, project });
+      // Jobs may outlive their template.
+      const template_id = scope.findTemplate(named)?.template_id ?? named;
+      return jobs.list({ ...filter, template_id, project });
+    },
+    log: async (id, options) => jobs.log(get(id).job_id, options),
+    cancel: async (id, context) => jobs.cancel(get(id).job_id, context),
   };
 }

@@ -4,15 +4,15 @@
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { relayToNode } from "../forward/relay.ts";
+import { limitBody } from "../kit/body.ts";
 import { listenerKind, type AppContext, type AppMiddleware, type RouteDeps } from "../kit/ports.ts";
-import { createRevocations } from "../kit/revocations.ts";
-import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
+import { createRevocations, endWithToken } from "../kit/revocations.ts";
+import { isChange, routePattern, routePolicy, targetParam } from "../kit/route-table.ts";
 import { startBody } from "../kit/written-body.ts";
 import { logRequest } from "../middleware/access-log.ts";
 import { noteSubject } from "../middleware/audit-subject.ts";
 import { createAudit } from "../middleware/audit.ts";
 import { authenticateAnyToken, type Identify } from "../middleware/auth.ts";
-import { limitBody } from "../middleware/body-limit.ts";
 import { addCommonHeaders, chooseRequestId } from "../middleware/common-headers.ts";
 import type { HostCheck } from "../middleware/host.ts";
 import { findIdempotencyKey, replayDeletion, serveOnce } from "../middleware/idempotency.ts";
@@ -20,8 +20,6 @@ import type { HttpMetrics } from "../middleware/metrics.ts";
 import { assertSameOrigin } from "../middleware/origin.ts";
 import { checkOwnership } from "../middleware/ownership.ts";
 import { preferWait } from "../middleware/prefer-wait.ts";
-import { endWithToken } from "../middleware/revocation.ts";
-import { noteSandboxUse } from "../middleware/sandbox-use.ts";
 
 interface StepDeps {
   readonly checkHost: HostCheck;
@@ -36,6 +34,16 @@ function endEmptyBody(c: AppContext): void {
   if (!isChange(c.req.method) || routePolicy(c).upload !== undefined) return;
   const incoming = c.env?.incoming;
   if (incoming?.complete === true && incoming.readableLength === 0) incoming.resume();
+}
+
+/**
+ * Counts requests for a sandbox's processes and files as its use, which an idle timeout awaits.
+ * Runs on the node that has the sandbox, after the caller was checked.
+ */
+function noteSandboxUse({ guests }: Pick<RouteDeps, "guests">, c: AppContext): void {
+  if (routePolicy(c).inside !== "guest") return;
+  // The page's requests have no connection of their own, and count as a use of one moment.
+  guests?.noteUse(c.get("sandboxId") ?? targetParam(c), c.env?.outgoing);
 }
 
 export function requestSteps(

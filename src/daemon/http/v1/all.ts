@@ -13,10 +13,9 @@ import { bundleRoutes } from "./bundles.ts";
 import { clusterRoutes } from "./cluster.ts";
 import { compatRoutes } from "./compat.ts";
 import { debugRoute, doctorRoute } from "./diagnosis.ts";
-import { documentRoutes } from "./document.ts";
 import { eventRoutes } from "./events.ts";
 import { gcRoutes } from "./gc.ts";
-import { healthRoutes } from "./health.ts";
+import { healthRoutes, documentRoute } from "./health.ts";
 import { historyRoutes } from "./history.ts";
 import { imageRoutes } from "./images.ts";
 import { jobRoutes } from "./jobs.ts";
@@ -86,5 +85,5 @@ export const ROUTES: readonly Route[] = [
   ...healthRoutes,
   doctorRoute,
   debugRoute,
-  ...documentRoutes,
+  documentRoute,
 ];

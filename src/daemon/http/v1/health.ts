@@ -1,5 +1,6 @@
 /**
- * Routes for probes and metrics. They use the results of the last checks and never access the disk.
+ * Routes by which the daemon describes itself: probes, metrics and the API's document. They use the
+ * results of the last checks and never access the disk.
  */
 import { z } from "@hono/zod-openapi";
 import { API_HEADERS, json } from "../kit/response.ts";
@@ -84,3 +85,19 @@ export const healthRoutes: readonly Route[] = [
   probe("/readyz", "Whether the node can take requests", "ready"),
   metrics,
 ];
+
+export const documentRoute = route(
+  {
+    method: "get",
+    path: "/v1/openapi.json",
+    role: "open",
+    target: "local",
+    ownership: "none",
+    summary: "This document",
+    tag,
+    responses: {
+      200: { description: "OpenAPI 3.1", schema: z.looseObject({ openapi: z.string() }) },
+    },
+  },
+  ({ document: text }) => new Response(text(), { headers: { ...API_HEADERS } }),
+);

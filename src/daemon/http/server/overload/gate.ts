@@ -6,7 +6,7 @@ import { waitSeconds } from "../../middleware/prefer-wait.ts";
 import { single } from "../../gateway/target.ts";
 import type { AppDeps, ListenerKind } from "../../kit/ports.ts";
 import type { RoutePolicy } from "../../kit/route-table.ts";
-import type { OverloadMetrics } from "../../middleware/overload-metrics.ts";
+import type { OverloadMetrics } from "../../middleware/metrics.ts";
 import { type Queued, QUEUE_LIMITS } from "./queue.ts";
 import { createReject, type Arrival } from "./error-response.ts";
 import { findProject } from "./find-project.ts";
