@@ -169,24 +169,40 @@ export function describeFieldErrors(error: AppError, text: string, typed?: Typed
   return [source === undefined || sentence.includes(source) ? sentence : `${source}: ${sentence}`];
 }
 
+// Commander passes an invalid value to `outputError` only as one of these two sentences.
 const INVALID_OPTION =
-  /^error: option '(?:(-\w), )?(--[\w-]+)[^']*' argument '(.*)' is invalid\. (.*?)\.?\n$/s;
+  /^error: option '(?:(?<short>-\w), )?(?<long>--[\w-]+)[^']*' argument '(?<value>.*)' is invalid\. (?<reason>.*?)\.?\n$/s;
 const INVALID_ARGUMENT =
-  /^error: command-argument value '(.*)' is invalid for argument '(.*?)'\. (.*?)\.?\n$/s;
+  /^error: command-argument value '(?<value>.*)' is invalid for argument '(?<name>.*?)'\. (?<reason>.*?)\.?\n$/s;
 
-function describeValue(input: string, value: string, reason: string): string {
+/** A detail that begins with a verb continues the sentence, and needs no colon. */
+const BEGINS_WITH_VERB = /^(must|is|has|needs) /;
+
+function describeValue(input: string, value = "", reason = ""): string {
   const detail = reason
     .replace(/^Allowed choices are /, "must be one of ")
-    .replace(/^(It|expected) /, (word) => (word === "It " ? "" : "must be "));
+    .replace(/^expected /, "must be ")
+    .replace(/^It /, "");
   const quoted = JSON.stringify(value);
   if (detail.includes(quoted)) return `error: ${input}: ${detail}\n`;
-  return `error: ${input} ${quoted}${/^(must|is|has|needs) /.test(detail) ? "" : ":"} ${detail}\n`;
+  if (BEGINS_WITH_VERB.test(detail)) return `error: ${input} ${quoted} ${detail}\n`;
+  return `error: ${input} ${quoted}: ${detail}\n`;
 }
 
-/** Commander names an option by its whole definition, such as `-m, --memory <size>`. */
+/**
+ * Names an option as its user has typed it. Commander gives the whole definition, such as
+ * `-m, --memory <size>`.
+ */
 export function rewordParserError(text: string, argv: readonly string[]): string {
-  const [, short, long, value = "", reason = ""] = INVALID_OPTION.exec(text) ?? [];
-  if (long !== undefined) return describeValue(spell({ long, short }, argv), value, reason);
-  const [, given = "", name, why = ""] = INVALID_ARGUMENT.exec(text) ?? [];
-  return name === undefined ? text : describeValue(`the argument <${name}>`, given, why);
+  const option = INVALID_OPTION.exec(text)?.groups;
+  if (option !== undefined) {
+    const { long, short, value, reason } = option;
+    return describeValue(spell({ long, short }, argv), value, reason);
+  }
+  const argument = INVALID_ARGUMENT.exec(text)?.groups;
+  if (argument !== undefined) {
+    const { name, value, reason } = argument;
+    return describeValue(`the argument <${name}>`, value, reason);
+  }
+  return text;
 }
