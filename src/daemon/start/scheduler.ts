@@ -131,7 +131,7 @@ export function createScheduling(
     members,
     nodes,
     inventory,
-    listLocal: sandboxes.listLocal,
+    listLocal: () => sandboxes.listLocal(),
     starts: admitted,
     evacuation: moves.evacuation,
     leaving,
