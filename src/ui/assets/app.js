@@ -118,7 +118,7 @@
     showSelection();
   });
 
-  // A form's command follows its inputs, as in models/inputs.ts.
+  // A form's command follows its inputs, as in inputs.ts.
   const quote = (text) =>
     /^[\w@%+=:,./-]+$/.test(text)
       ? text
@@ -210,7 +210,7 @@
     tick();
   });
 
-  // Confirmations: the same content as their page.
+  // A confirmation shows its page's content.
   const dialog = $("#dialog");
   const content = new MutationObserver(() => {
     if (dialog.childElementCount > 0 && !dialog.open) dialog.showModal();
