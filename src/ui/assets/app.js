@@ -118,15 +118,15 @@
     showSelection();
   });
 
-  // A form's command follows its inputs, as in inputs.ts.
+  // A form's command follows its inputs, as in models/inputs.ts.
   const quote = (text) =>
     /^[\w@%+=:,./-]+$/.test(text)
       ? text
-      : `'${text.replaceAll(/'+/g, `'"$&"'`)}'`.replaceAll(/^''|''$/g, "");
+      : `'${text.replace(/'+/g, `'"$&"'`)}'`.replace(/^''|''$/g, "");
   const wordsOf = ({ type, checked, value, dataset: { flag, blank, verbatim } }) => {
     if (type === "checkbox") return checked ? [flag] : [];
-    const lines = (value.trim() || blank).split("\n").map((line) => line.trim());
-    const texts = lines.filter(Boolean).map((line) => (verbatim === "" ? line : quote(line)));
+    const lines = (value.trim() || blank).split(/\s*\n\s*/).filter(Boolean);
+    const texts = lines.map((line) => (verbatim === "" ? line : quote(line)));
     return texts.flatMap((text) => (flag ? [flag, text] : text));
   };
   document.addEventListener("input", ({ target: { form } }) => {
@@ -210,7 +210,7 @@
     tick();
   });
 
-  // A confirmation shows its page's content.
+  // Confirmations: the same content as their page.
   const dialog = $("#dialog");
   const content = new MutationObserver(() => {
     if (dialog.childElementCount > 0 && !dialog.open) dialog.showModal();
