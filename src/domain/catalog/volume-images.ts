@@ -3,8 +3,8 @@ import type { StoredFile } from "../base/content-store.ts";
 import type { ExportOptions, SandboxExport, SandboxFile } from "../guest/driver/driver-moves.ts";
 
 /**
- * An image is known by the path at which earlier releases had its raw file. With this suffix, the
- * path is that of its folder of layers.
+ * An image is known by a path, at which it has its raw file until it is layered. With this suffix,
+ * the path is that of its folder of layers.
  */
 export const LAYERS_SUFFIX = ".layers";
 
@@ -24,7 +24,7 @@ export interface VolumeImages {
   link(from: string, to: string): Promise<void>;
   remove(path: string): Promise<void>;
   /**
-   * `flatBytes` is the part that an earlier release has written, and that the first copy converts.
+   * `flatBytes` is the part that is in a raw file, which the first copy converts into a layer.
    * @throws Error when the image cannot be examined
    */
   measure(path: string): Promise<Record<"sizeBytes" | "usedBytes" | "flatBytes", number>>;

@@ -7,9 +7,9 @@
  *   overlays/ID   an overlay; the only files that QEMU may write
  *   writer.json   the process that has last been given the disk to write, if it is a volume
  */
-import { closeSync, existsSync, openSync, readFileSync, readSync, statSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
+import { dirname, join } from "node:path";
 import { z } from "zod";
 import {
   allEnded,
@@ -22,6 +22,7 @@ import {
 import { removeDurably, syncFolder } from "../../system/durable.ts";
 import { linkOrCopy } from "../../system/files/file-copy.ts";
 import type { DiskFile } from "./file-reader.ts";
+import { readFlatFiles, type FlatFile } from "./flat-files.ts";
 import { layerName, parseLayerName } from "./layer-file.ts";
 import type { ChunkMacs } from "./mac-file.ts";
 import { writeOverlay } from "./qcow2.ts";
@@ -32,8 +33,8 @@ export const WRITER = "writer.json";
 
 export interface DiskLocation {
   readonly dir: string;
-  /** The files that make up the disk while it has no folder, such as a volume's imported image. */
-  readonly flatFiles: readonly (DiskFile & { readonly isOptional?: boolean })[];
+  /** The files that make up the disk while it has no folder, topmost first. */
+  readonly flatFiles: readonly FlatFile[];
 }
 
 export interface DiskEntry extends DiskFile {
@@ -112,33 +113,9 @@ export function readDisk({ dir, flatFiles }: DiskLocation): Disk {
       })),
     };
   } catch (error) {
-    const isFlat =
-      isNoFile(error) && !existsSync(dir) && flatFiles.some((file) => existsSync(file.path));
-    if (!isFlat) throw toDamagedFile(path, error);
-    return describeFlatFiles(
-      flatFiles.filter((file) => file.isOptional !== true || existsSync(file.path)),
-    );
-  }
-}
-
-/** @throws DamagedFile */
-export function describeFlatFiles(files: readonly (DiskFile & { readonly name?: string })[]): Disk {
-  const entries = files.map(({ path, kind, name = basename(path) }) => ({ path, kind, name }));
-  return { sizeBytes: Math.max(...files.map(readFlatSize)), files: entries, isFlat: true };
-}
-
-function readFlatSize({ path, kind }: DiskFile): number {
-  try {
-    if (kind === "raw") return statSync(path).size;
-    const [fd, size] = [openSync(path, "r"), Buffer.alloc(8)];
-    try {
-      readSync(fd, size, 0, size.length, 24);
-    } finally {
-      closeSync(fd);
-    }
-    return Number(size.readBigUInt64BE());
-  } catch (error) {
-    throw toDamagedFile(path, error);
+    const flat = isNoFile(error) && !existsSync(dir) ? readFlatFiles(flatFiles) : undefined;
+    if (flat === undefined) throw toDamagedFile(path, error);
+    return { ...flat, isFlat: true };
   }
 }
 
@@ -246,7 +223,7 @@ export async function removeUnlisted(location: DiskLocation): Promise<void> {
   const isOwn = (name: string) => /^overlays\/|\.(layer|qcow2|ext4|new)$/.test(name);
   const unlisted = [
     ...names.filter((name) => isOwn(name) && !listed.has(name)).map((name) => join(dir, name)),
-    // A VM that was started on flat files knows them by these names while it uses them.
+    // A VM may know flat files by these names, so the names stay while the disk has such a file.
     ...(files.some(isFlatFile) ? [] : flatFiles.map(({ path }) => path).filter(existsSync)),
   ];
   if (unlisted.length === 0) return;

@@ -8,7 +8,8 @@ export interface DiskFile {
   readonly path: string;
   /**
    * A VM writes to an `overlay`, which is then sealed into a `layer`. The flat files `qcow2` and
-   * `raw` come from imports. Others may share those, so they become layers only by a copy.
+   * `raw` are new or imported images. Others may share those, so they become layers only by a
+   * copy.
    */
   readonly kind: "overlay" | "layer" | "qcow2" | "raw";
 }

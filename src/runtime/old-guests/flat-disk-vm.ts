@@ -7,6 +7,7 @@ import { link, readdir, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { DamagedFile, type Clock } from "../../domain/index.ts";
 import { makeFolders } from "../../system/durable.ts";
+import type { ProcessId } from "../../system/processes/process-id.ts";
 import type { Monitor } from "./running-vms.ts";
 
 /** Tells such a VM from others once its disk has a folder. */
@@ -19,62 +20,121 @@ const SAVE_FILES = ["saved-clusters.qcow2", "scratch/saved-clusters.qcow2", "scr
 const JOBS_END_MS = 300_000;
 const POLL_MS = 5;
 
-export const isFlatDiskVm = (vmDir: string): boolean => existsSync(join(vmDir, MARK));
-
-/**
- * Call it before the disk of a running VM gets its folder. Also ends the block jobs in which that
- * release's daemon may have been stopped.
- */
-export async function markFlatDiskVm(qmp: Monitor, vmDir: string, clock: Clock): Promise<void> {
-  if (isFlatDiskVm(vmDir)) return;
-  const until = clock.monotonic() + JOBS_END_MS;
-  const listJobs = async () => (await qmp.execute("query-block-jobs")) as { device: string }[];
-  for (const { device } of await listJobs())
-    await qmp.execute("block-job-cancel", { device, force: true });
-  while ((await listJobs()).length > 0 && clock.monotonic() < until) await clock.sleep(POLL_MS);
-  for (const name of SAVE_FILES) await rm(join(vmDir, name), { force: true });
-  await makeFolders(join(vmDir, SCRATCH), 0o700);
-  await writeFile(join(vmDir, MARK), "", { mode: 0o600 });
+interface DiskFolder {
+  readonly dir: string;
 }
 
-/** Returns the path by which the VM can open the file. @throws DamagedFile */
-export async function linkIntoScratch(vmDir: string, path: string): Promise<string> {
-  const linked = join(SCRATCH, basename(path));
-  await rm(join(vmDir, linked), { force: true });
-  await link(path, join(vmDir, linked)).catch((cause: unknown) => {
-    const reason = "cannot be given to a VM of 0.2.0: pause and resume the sandbox";
-    throw new DamagedFile(path, reason, cause);
-  });
-  return linked;
+interface DiskFile {
+  readonly kind: string;
+  readonly path: string;
 }
 
-/**
- * @param writtenNodes their links stay, because QEMU opens an overlay by its name again when the
- *   guest stops writing to it
- */
-export async function removeScratchLinks(
-  vmDir: string,
-  writtenNodes: readonly string[],
-): Promise<void> {
-  const scratch = join(vmDir, SCRATCH);
-  for (const name of await readdir(scratch)) {
-    if (!LINK_NAME.test(name) || writtenNodes.some((node) => node.endsWith(name))) continue;
-    await rm(join(scratch, name), { force: true });
+interface BlockNode {
+  readonly "node-name": string;
+  readonly drv: string;
+}
+
+interface FlatDiskVmDeps {
+  readonly qmp: Monitor;
+  readonly vm: { readonly id: ProcessId; readonly dir: string };
+  readonly disks: {
+    update(disk: DiskFolder, change: <Disk>(now: Disk) => Disk): Promise<unknown>;
+    noteWriter(disk: DiskFolder, process: ProcessId): Promise<void>;
+  };
+  readonly clock: Clock;
+}
+
+const isMarked = (vmDir: string): boolean => existsSync(join(vmDir, MARK));
+
+const isFlatFile = ({ kind }: DiskFile): boolean => kind === "qcow2" || kind === "raw";
+
+/** @param rootDisk any other VM has that folder from its start */
+export const isFlatDiskVm = (vmDir: string, rootDisk: DiskFolder): boolean =>
+  isMarked(vmDir) || !existsSync(rootDisk.dir);
+
+/** Implements `DriveAccess` of qemu/drives/drive-access.ts, which describes the methods. */
+export class FlatDiskVm {
+  readonly #deps: FlatDiskVmDeps;
+
+  constructor(deps: FlatDiskVmDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Marks the VM before its disk gets a folder. Also ends the block jobs in which that release's
+   * daemon may have been stopped.
+   */
+  async prepareChange(): Promise<void> {
+    const { qmp, vm, clock } = this.#deps;
+    if (isMarked(vm.dir)) return;
+    const until = clock.monotonic() + JOBS_END_MS;
+    const listJobs = async () => (await qmp.execute("query-block-jobs")) as { device: string }[];
+    for (const { device } of await listJobs())
+      await qmp.execute("block-job-cancel", { device, force: true });
+    while ((await listJobs()).length > 0 && clock.monotonic() < until) await clock.sleep(POLL_MS);
+    for (const name of SAVE_FILES) await rm(join(vm.dir, name), { force: true });
+    await makeFolders(join(vm.dir, SCRATCH), 0o700);
+    await writeFile(join(vm.dir, MARK), "", { mode: 0o600 });
+  }
+
+  /**
+   * The VM writes straight to a volume's raw file, and is not noted as its writer. An overlay
+   * without that note would be taken for that of a VM that has ended.
+   */
+  async prepareOverlay(disk: DiskFolder, written: DiskFile): Promise<void> {
+    if (written.kind !== "raw") return;
+    const { disks, vm } = this.#deps;
+    // The note needs the folder, which this creates.
+    await disks.update(disk, (flat) => flat);
+    await disks.noteWriter(disk, vm.id);
+  }
+
+  /** The node of a flat file is `volume0`, `disk` or `layer`. */
+  findNodeName(drive: string, file: DiskFile): string | undefined {
+    if (!isFlatFile(file)) return undefined;
+    return file.kind === "raw" ? drive : basename(file.path, ".qcow2");
+  }
+
+  /** That release has let QEMU name the node of a root file system that is a file. */
+  findRootfsNode(nodes: readonly BlockNode[]): string | undefined {
+    const unnamed = nodes.find((node) => node.drv === "raw" && node["node-name"].startsWith("#"));
+    return unnamed?.["node-name"];
+  }
+
+  /** The snapshots of that release have added these nodes. */
+  isLeftoverNode(name: string): boolean {
+    return name.replace(/-\w+$/, "") === "layer" || name === "saved-clusters";
+  }
+
+  /** Other sandboxes may share a flat file, so no VM may get it in its scratch folder. */
+  mayOpen(files: readonly DiskFile[]): boolean {
+    return !files.some(isFlatFile);
+  }
+
+  /** @throws DamagedFile */
+  async giveAccess(path: string): Promise<string> {
+    const { dir } = this.#deps.vm;
+    const linked = join(SCRATCH, basename(path));
+    await rm(join(dir, linked), { force: true });
+    await link(path, join(dir, linked)).catch((cause: unknown) => {
+      const reason = "cannot be given to a VM of 0.2.0: pause and resume the sandbox";
+      throw new DamagedFile(path, reason, cause);
+    });
+    return linked;
+  }
+
+  /**
+   * The links of written overlays stay, because QEMU opens an overlay by its name again when the
+   * guest stops writing to it.
+   */
+  async endAccess(listWrittenNodes: () => Promise<string[]>): Promise<void> {
+    const { dir } = this.#deps.vm;
+    if (!isMarked(dir)) return;
+    const writtenNodes = await listWrittenNodes();
+    const scratch = join(dir, SCRATCH);
+    for (const name of await readdir(scratch)) {
+      if (!LINK_NAME.test(name) || writtenNodes.some((node) => node.endsWith(name))) continue;
+      await rm(join(scratch, name), { force: true });
+    }
   }
 }
-
-/** Names the node of a flat file that the guest writes to: `volume0`, `disk` or `layer`. */
-export const toFlatNodeName = (
-  drive: string,
-  file: { readonly kind: string; readonly path: string },
-): string => (file.kind === "raw" ? drive : basename(file.path, ".qcow2"));
-
-/** Recognizes the nodes that the snapshots of that release have added to a VM. */
-export const isFlatSaveNode = (name: string): boolean =>
-  name.replace(/-\w+$/, "") === "layer" || name === "saved-clusters";
-
-/** That release has let QEMU name the node of a root file system that is a file. */
-export const findUnnamedRootfsNode = (
-  nodes: readonly { readonly "node-name": string; readonly drv: string }[],
-): string | undefined =>
-  nodes.find((node) => node.drv === "raw" && node["node-name"].startsWith("#"))?.["node-name"];

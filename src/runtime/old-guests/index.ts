@@ -12,15 +12,7 @@ export {
 } from "./agent-versions.ts";
 export { describeCpuByFlags } from "./cpu-model.ts";
 export { needsUnusedDevices } from "./devices.ts";
-export {
-  findUnnamedRootfsNode,
-  isFlatDiskVm,
-  isFlatSaveNode,
-  linkIntoScratch,
-  markFlatDiskVm,
-  removeScratchLinks,
-  toFlatNodeName,
-} from "./flat-disk-vm.ts";
+export { FlatDiskVm, isFlatDiskVm } from "./flat-disk-vm.ts";
 export {
   assertBootable,
   assertBootsBase,
@@ -42,6 +34,7 @@ export {
   FLAT_BACKING_DISK,
   FLAT_SNAPSHOT_FORMATS,
   UNRECORDED_CPU,
+  hasFlatDisk,
   listFlatSnapshotFiles,
   toFlatSnapshotDisk,
   toFlatVmDisk,

@@ -2,7 +2,7 @@
  * The records and files in which earlier releases have stored guests. They are converted at each
  * read, and not by a migration, because running VMs use them, and moves bring more of them.
  */
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { MIN_GUEST_MEMORY_MIB } from "../../domain/index.ts";
 
 /** Records and bundles of 0.1.0 may name no CPU model. */
@@ -48,7 +48,11 @@ export function listFlatSnapshotFiles(
   return undefined;
 }
 
-/** The disk of such a snapshot. It becomes a layer only by a copy, so it stays until it is used. */
+/** Whether the files of an exported sandbox have its disk as flat files, and not as layers. */
+export const hasFlatDisk = (files: readonly { readonly name: string }[]): boolean =>
+  files.some(({ name }) => basename(name) === FLAT_DISK);
+
+/** The disk of a snapshot up to 0.2.0. Only a copy makes it a layer, so it stays until it is used. */
 export const toFlatSnapshotDisk = (dir: string) =>
   [{ path: join(dir, FLAT_DISK), kind: "qcow2" }] as const;
 

@@ -80,7 +80,7 @@ async function createTree(root: string): Promise<CgroupTree> {
   return { vmsDir, controllers };
 }
 
-/** Includes the VMs of a release without cgroups. */
+/** Includes VMs that were started without a cgroup. */
 async function moveProcesses(from: string, to: string): Promise<void> {
   for (const pid of await readWords(join(from, "cgroup.procs"))) {
     await writeFile(join(to, "cgroup.procs"), pid).catch((error: unknown) => {

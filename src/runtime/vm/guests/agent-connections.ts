@@ -181,7 +181,7 @@ export class AgentConnections {
 
   /**
    * @throws AppError sandbox_not_found; sandbox_unavailable when its agent does not respond;
-   *   driver_unsupported when its guest is from a release without this
+   *   driver_unsupported when its guest's agent lacks this
    */
   async get(sandboxId: string): Promise<ConnectedAgent> {
     const known = await this.#agents.get(sandboxId)?.catch(() => undefined);

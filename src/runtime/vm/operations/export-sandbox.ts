@@ -12,9 +12,9 @@ import {
   type SandboxFile,
 } from "../../../domain/index.ts";
 import { linkOrCopy } from "../../../system/files/file-copy.ts";
-import { createDiskFolder, readDisk } from "../../disk/disk-folder.ts";
+import { createDiskFolder, readDisk, type DiskLocation } from "../../disk/disk-folder.ts";
 import { describeLayers } from "../../disk/disk-transfer.ts";
-import { toSealedPart } from "../../disk/layered-disks.ts";
+import { toSealedPart, type LayeredDisks } from "../../disk/layered-disks.ts";
 import { scratchImage } from "../../disk/scratch-images.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
 import { describeStateFile, readSavedMemory } from "../../memory/saved-memory.ts";
@@ -34,7 +34,6 @@ import {
   hasSavedMemory,
   isCommandLog,
   snapshotDisk,
-  vmDisk,
 } from "../folders/vm-folder.ts";
 import { listWrittenVolumes, type WrittenVolume } from "../guests/volumes.ts";
 import { readVersions, settleDisks, snapshotLive } from "../snapshots/live-snapshot.ts";
@@ -159,7 +158,30 @@ export const exportRunning = (
     return { files, versions: origin.versions, rootfsDigest: findRootfsDigest(origin.rootfsPath) };
   });
 
-/** The caller holds the sandbox's lock. A flat disk travels as it is. */
+/**
+ * Links the disk of a sandbox without a process into the export's folder. A flat disk travels as it
+ * is, because a move must also work on a node that has no space for a copy.
+ * @returns the disk's files, under the names that they have in a sandbox without memory
+ */
+async function linkDisk(
+  disks: LayeredDisks,
+  location: DiskLocation,
+  dir: string,
+  options: ExportOptions,
+): Promise<SandboxFile[]> {
+  const { isFlat = false, files } = readDisk(location);
+  if (isFlat) {
+    await allEnded(files.map(({ name, path }) => linkOrCopy(path, join(dir, name))));
+    return files.map(({ name }) => ({ name, path: join(dir, name) }));
+  }
+  await disks.seal(location, options);
+  const linked = await disks.read(location, (disk) =>
+    createDiskFolder(join(dir, DISK_FOLDER), toSealedPart(disk)),
+  );
+  return describeLayers(linked);
+}
+
+/** The caller holds the sandbox's lock. */
 export const exportResting = (
   vms: Supervisor,
   id: string,
@@ -181,27 +203,17 @@ export const exportResting = (
     }
     const isShared = hasMemory && (await hasSharedMemory(disks.deps.content, own));
     await resetFolder(dir);
-    const { isFlat = false, files: flatFiles } = readDisk(location);
-    if (!isFlat) {
-      await disks.seal(location, options);
-      await disks.read(location, (disk) =>
-        createDiskFolder(join(dir, DISK_FOLDER), toSealedPart(disk)),
-      );
-    }
+    const diskFiles = await linkDisk(disks, location, dir, options);
     const state = await listOwn(
       join(own, PAUSED),
       (name) => ![DISK_FOLDER, FLAT_DISK].includes(name),
     );
-    await allEnded(
-      [...state, ...(isFlat ? flatFiles : [])].map(({ name, path }) =>
-        linkOrCopy(path, join(dir, name)),
-      ),
-    );
+    await allEnded(state.map(({ name, path }) => linkOrCopy(path, join(dir, name))));
     const files = await listOwn(
       own,
       (name) => [VM_RECORD, PAUSED_DISK].includes(name) || isCommandLog(name),
     );
-    files.push(...(hasMemory ? await listState(dir) : listStoppedDisk(dir)));
+    files.push(...(hasMemory ? await listState(dir) : diskFiles));
     if (isShared) files.push(await writeSharedMark(dir));
     return {
       files,
@@ -209,10 +221,3 @@ export const exportResting = (
       rootfsDigest: findRootfsDigest(origin.rootfsPath),
     };
   });
-
-function listStoppedDisk(dir: string): SandboxFile[] {
-  const disk = readDisk(vmDisk(dir));
-  return disk.isFlat === true
-    ? disk.files.map(({ name, path }) => ({ name, path }))
-    : describeLayers(disk);
-}

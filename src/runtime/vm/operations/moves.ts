@@ -18,11 +18,11 @@ import { linkOrCopy } from "../../../system/files/file-copy.ts";
 import { createDiskFolder } from "../../disk/disk-folder.ts";
 import { isLayerName, parseLayers } from "../../disk/disk-transfer.ts";
 import { readSavedMemory } from "../../memory/saved-memory.ts";
+import { hasFlatDisk } from "../../old-guests/index.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { alreadyExists, markSandboxFolder, namesIn } from "../folders/sandbox-folders.ts";
 import { flush } from "../folders/snapshot-folders.ts";
 import {
-  FLAT_DISK,
   findSandboxDisk,
   hasSavedMemory,
   isCommandLog,
@@ -45,7 +45,7 @@ const NO_PROCESS = { pid: 2 ** 31 - 1, startTicks: "0" };
 
 type Files = Parameters<DriverMoves["import"]>[1];
 
-/** @throws AppError restore_failed for a paused sandbox of a release without layers */
+/** @throws AppError restore_failed if the disk is not among the files as layers */
 function toStoppedFiles(files: Files): Files {
   if (!files.some(({ name }) => isLayerName(name)))
     throw new AppError("restore_failed", "its disk cannot be used without its memory");
@@ -69,7 +69,7 @@ async function fill(
     throw new Error(`its record ${VM_RECORD} cannot be read`);
   }
   const location = await findSandboxDisk(dir);
-  if (!others.some(({ name }) => basename(name) === FLAT_DISK)) {
+  if (!hasFlatDisk(others)) {
     const layers = await parseLayers(layeredDisks.deps, files);
     await createDiskFolder(location.dir, { sizeBytes: record.origin.diskBytes, files: layers });
   }
