@@ -56,7 +56,7 @@ export const COMPILER = {
   cwd: root,
   platform: "node",
   external: APART,
-  transform: { target: "node20.19" },
+  transform: { target: "node26" },
 };
 
 /** Maps the folders of shipped files from src/ to dist/. The manual names the place of the agent. */

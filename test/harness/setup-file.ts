@@ -1,5 +1,5 @@
 /** Runs before each test file: prints daemon logs after failures, and restores the environment. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { aroundAll, beforeEach, vi, type RunnerTask } from "vitest";
 import { forgetDaemons, watchDaemons } from "../support/daemon-logs.ts";
 import { SEED } from "../support/seed.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import type { Entry } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";

@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import { shareEqual, type Entry } from "../../../src/domain/index.ts";
 import { entryCodec } from "../../../src/storage/codec.ts";

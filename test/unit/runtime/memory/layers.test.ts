@@ -3,7 +3,7 @@ import { randomFillSync } from "node:crypto";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import { readManifest } from "../../../../src/system/bulk/file-manifest.ts";
 import { writeFullMemory } from "../../../../src/runtime/memory/full-memory.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import { createCoverage } from "../../../../../src/daemon/control/replicas/coverage.ts";
 import { createMatrixTotals } from "../../../../../src/daemon/control/replicas/matrix-totals.ts";
