@@ -66,7 +66,9 @@ class Node {
         stdio: ["ignore", "inherit", "inherit"],
       });
       child.on("exit", (code) =>
-        code === 0 ? resolve() : reject(new Error(`${args.join(" ")} ended with code ${code}`)),
+        code === 0
+          ? resolve(undefined)
+          : reject(new Error(`${args.join(" ")} ended with code ${code}`)),
       );
     });
   }

@@ -11,7 +11,7 @@ const CLIENTS = 16;
 function open(port) {
   const socket = connect({ port, host: "127.0.0.1", noDelay: true });
   let settle, head, missing;
-  socket.on("data", (bytes) => {
+  socket.on("data", (/** @type {Buffer} */ bytes) => {
     if (head === undefined) {
       head = bytes.toString("latin1", 0, bytes.indexOf("\r\n\r\n") + 4);
       missing = head.length + Number(/content-length: (\d+)/i.exec(head)?.[1] ?? 0);

@@ -114,12 +114,12 @@ it("commands and connections hold its idle timeout back, but lists and strangers
     () => openPort(),
     () => open(`/v1/sandboxes/${id}/processes`, json, command),
   ]) {
-    await expect.poll(endMoves).toBe(false);
+    await expect.poll(() => endMoves()).toBe(false);
     const response = await use();
     expect([response.statusCode, await endMoves()]).toEqual([200, true]);
     response.destroy();
   }
-  await expect.poll(endMoves).toBe(false);
+  await expect.poll(() => endMoves()).toBe(false);
   const noUse = async () => {
     await send("GET", "/sandboxes");
     await text(await startCommand("true", "wrong"));

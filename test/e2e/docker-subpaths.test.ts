@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { type IncomingMessage, request } from "node:http";
 import { constants } from "node:os";
 import { join } from "node:path";
-import { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { SubpathGuard } from "../../src/daemon/control/mounts/subpath-guard.ts";
@@ -12,6 +11,7 @@ import { waitFor } from "../support/daemon.ts";
 import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
 import { createFields, fuseRequest, readFields } from "../support/fuse-requests.ts";
 import { daemon, useDockerNode } from "./setup/docker-node.ts";
+import { joinStreams } from "../../src/system/join-streams.ts";
 
 const user = new DockerUser();
 user.program = `${CURRENT_CLIENTS}/docker`;
@@ -86,7 +86,7 @@ async function connect(guard?: SubpathGuard) {
   });
   writable.flushHeaders();
   const [readable] = (await once(writable, "response")) as [IncomingMessage];
-  const whole = new VolumeChannel(Duplex.from({ readable, writable }));
+  const whole = new VolumeChannel(joinStreams({ readable, writable }));
   onTestFinished(() => whole.close());
   const channel = guard?.confine(whole, () => undefined) ?? whole;
   const send = async (...fields: Parameters<typeof fuseRequest>) => {

@@ -53,7 +53,7 @@ it("a sandbox from the warm pool is like any other, also after a crash", async (
   await sandbox("exec", "quick", "--", "sh", "-c", "cat /etc/hostname > /note");
   await daemon.kill();
   await daemon.start();
-  await expect.poll(waiting).toEqual([]);
+  await expect.poll(() => waiting()).toEqual([]);
   expect(await daemon.get("/v1/sandboxes/quick")).toMatchObject({ pid: started["pid"] });
   await sandbox("pause", "quick");
   await sandbox("resume", "quick");
@@ -65,5 +65,5 @@ it("warm VMs don't keep their template from being deleted", async () => {
   await inDemand("last");
   await daemon.request("DELETE", "/v1/sandboxes/last");
   expect(await daemon.cli(["tpl", "delete", template_id])).toMatchObject({ code: 0 });
-  await expect.poll(waiting).toEqual([]);
+  await expect.poll(() => waiting()).toEqual([]);
 });

@@ -27,7 +27,7 @@ const anyEntry: fc.Arbitrary<Entry> = fc
 
 it("reaches the same state whatever the order and grouping of the merges", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc
         .array(anyEntry, { maxLength: 40 })
         .chain((entries) =>

@@ -25,7 +25,7 @@ async function start(dir: string, port: number, program: string, args: string[])
   };
   try {
     await waitFor(`${program} to serve`, async () => {
-      if (child.exitCode !== null) throw new Error((await child).all);
+      if (child.nodeChildProcess.exitCode !== null) throw new Error((await child).all);
       return (await fetch(`${url}/healthz`, { dispatcher }).catch(() => undefined))?.ok;
     });
     return { url, stop };

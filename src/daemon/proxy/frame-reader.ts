@@ -1,5 +1,6 @@
 /** Lets a parser read a stream of frames in the sizes that it needs. */
-import { Duplex, PassThrough, Readable } from "node:stream";
+import { PassThrough, Readable, type Duplex } from "node:stream";
+import { joinStreams } from "../../system/join-streams.ts";
 
 export class FrameReader {
   readonly #source: Readable;
@@ -46,5 +47,5 @@ export class FrameReader {
 export function convertFrames(convert: (reader: FrameReader) => AsyncIterable<Buffer>): Duplex {
   const writable = new PassThrough();
   const readable = Readable.from(convert(new FrameReader(writable)), { objectMode: false });
-  return Duplex.from({ writable, readable });
+  return joinStreams({ writable, readable });
 }

@@ -63,7 +63,7 @@ async function passStream(
   );
   const [response, flags] = await new Promise<[HeaderFields, number]>((resolve, reject) => {
     sent
-      .once("response", (...all) => resolve(all))
+      .once("response", (fields, responseFlags) => resolve([fields, responseFlags]))
       .on("error", reject)
       .once("close", () => reject(new Error("the server has closed the stream")));
   });
@@ -108,7 +108,7 @@ export function serveHttp2(guest: Socket, connection: Interception, upstream: So
       for (const event of ["goaway", "close"]) server.once(event, () => session.close());
       session.once("close", () => server.destroy());
     })
-    .on("stream", (stream, headers) => {
+    .on("stream", (stream: ServerHttp2Stream, headers) => {
       const exchange = new ProxyExchange(
         connection,
         headers[":method"] ?? "",

@@ -139,17 +139,19 @@ export class Executable {
     const { dir, onLine = () => undefined } = options;
     const child = execa(this.path, [verb], settingsFor(dir));
     child.catch(() => undefined);
-    const { pid } = child;
+    const { pid, nodeChildProcess } = child;
     if (pid === undefined) {
       const what = `the exec driver ${this.path} cannot be started`;
       throw new AppError("driver_unavailable", what, { cause: (await child).cause });
     }
     const exit = new Promise<Pick<Outcome, "exitCode" | "signal">>((resolve) => {
-      child.once("exit", (code, signal) =>
+      nodeChildProcess.once("exit", (code, signal) =>
         resolve({ exitCode: code ?? undefined, signal: signal ?? undefined }),
       );
     });
-    const closed = new Promise<true>((resolve) => child.once("close", () => resolve(true)));
+    const closed = new Promise<true>((resolve) =>
+      nodeChildProcess.once("close", () => resolve(true)),
+    );
     child.stdin.on("error", () => undefined);
     const end = new Ending(pid, this.#clock);
     const detail = readLines(child.stderr, onLine);

@@ -37,7 +37,7 @@ type Message =
 
 /** A `MessagePort` or a `Worker`. */
 interface Port {
-  postMessage(message: Message, transfers?: Transfers): void;
+  postMessage(message: Message, transfers: Transfers): void;
   on(event: "message", listener: (message: Message) => void): unknown;
   close?(): void;
 }
@@ -144,7 +144,7 @@ export class ThreadLink {
     this.#post(["call", 0, target, method, this.#encode(args, transfers)], transfers);
   }
 
-  #post(message: Message, transfers?: Transfers): void {
+  #post(message: Message, transfers: Transfers = []): void {
     if (this.#closeReason === undefined) this.#port.postMessage(message, transfers);
   }
 

@@ -44,7 +44,9 @@ const client = {
 
 /** Opens a service that runs in this thread. */
 const open = (respond: (url: URL) => Response) =>
-  openCubeService("a.test", new AbortController().signal, async (url) => respond(new URL(url)));
+  openCubeService("a.test", new AbortController().signal, async (url) =>
+    respond(new URL(new Request(url).url)),
+  );
 
 async function planFirst(respond: (url: URL) => Response): Promise<unknown> {
   const service = open(respond);

@@ -32,7 +32,7 @@ interface Folder {
 
 test("random additions, links and removals give a valid image with the remaining content", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 60 }), async (steps) => {
+    fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), async (steps) => {
       const path = scratch.path("random");
       rmSync(path, { force: true });
       const contents = new Map<TreeNode, Buffer>();

@@ -161,7 +161,7 @@ test("the periodic calls report nothing of an idle sandbox, and then its writes 
   const guest = await driver.guest("one");
   expect((await take(true)).survey.changed).toMatchObject([["one", { found: { pid } }]]);
   const same = { changed: [], removed: [], size: 1 };
-  await expect.poll(take).toEqual({ survey: same, sizes: same, guests: same, traffic: [] });
+  await expect.poll(() => take()).toEqual({ survey: same, sizes: same, guests: same, traffic: [] });
 
   const script = "head -c 2000000 /dev/urandom > /srv/large; /bin/busybox sync";
   const command = { argv: ["/bin/sh", "-c", script], env: [], user: "", workingDir: "/" };

@@ -1,7 +1,7 @@
 /** A device plugin that offers /dev/kvm: the three gRPC methods that a kubelet needs. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { connect, createServer } from "node:http2";
+import { connect, createServer, type ServerHttp2Stream } from "node:http2";
 import { connect as connectSocket } from "node:net";
 import { kubectl, waitFor } from "../commands.ts";
 
@@ -35,7 +35,7 @@ const RESPONSES: Record<string, Buffer> = {
 };
 
 export async function startDevicePlugin(): Promise<void> {
-  const server = createServer().on("stream", (stream, headers) => {
+  const server = createServer().on("stream", (stream: ServerHttp2Stream, headers) => {
     const method = headers[":path"]!.split("/").at(-1)!;
     stream.resume().respond(GRPC, { waitForTrailers: true });
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": "0" }));

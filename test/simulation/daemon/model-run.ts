@@ -151,24 +151,21 @@ export async function runSequence(seed: number): Promise<ModelRun> {
     .tuple(fc.nat(10_000), choice)
     .map(([drawn, chosen]) => new Step(drawn, chosen, counts));
   const sequences = fc.commands([step], { size: "max", maxCommands: LONGEST });
-  let trace: readonly string[] = [];
-  const property = fc.asyncProperty(sequences, async (sequence) => {
+  let failure: { trace: string[]; violation: string } | undefined;
+  const property = fc.property(sequences, async (sequence) => {
     const cluster = new Cluster(seed);
-    trace = cluster.sim.world.trace;
     const setup = async () => {
       await cluster.start();
       return { model: { state: emptyState(MEMBERS) }, real: cluster };
     };
-    await fc.asyncModelRun(setup, sequence);
+    // Sequences are reported unshortened, because a shorter one would run in another simulated world.
+    await fc.asyncModelRun(setup, sequence).catch((error: unknown) => {
+      const formatted = [...sequence].map((command) => command.toString()).join(", ");
+      const violation = `${String(error).replaceAll("\n", " ")}, after ${formatted}`;
+      failure = { trace: cluster.sim.world.trace.slice(-60), violation };
+    });
   });
-  // Sequences are reported unshortened, because a shorter one would run in another simulated world.
-  const options = { seed, numRuns: 1, endOnFailure: true, unbiased: true } as const;
-  const { failed, counterexample, errorInstance } = await fc.check(property, options);
+  await fc.assert(property, { seed, numRuns: 1, plugins: [fc.unbiased()] });
   counts["sequences"] = 1;
-  if (!failed) return { counts };
-  const formatted = [...(counterexample?.[0] ?? [])]
-    .map((command) => command.toString())
-    .join(", ");
-  const violation = `${String(errorInstance).replaceAll("\n", " ")}, after ${formatted}`;
-  return { counts, failure: { trace: trace.slice(-60), violation } };
+  return { counts, failure };
 }

@@ -20,7 +20,7 @@ function plainHash(entries: readonly Entry[]): string {
   return sum.toString("hex");
 }
 
-it("lists, counts and hashes like a plain map after any changes", () => {
+it("lists, counts and hashes like a plain map after any changes", async () => {
   const name = fc.constantFrom("a", "b", "ü");
   const step = fc.tuple(fc.constantFrom("set", "set", "delete", "purge"), name, name);
   const property = fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
@@ -47,10 +47,10 @@ it("lists, counts and hashes like a plain map after any changes", () => {
     );
     expect([held.live, held.hash()]).toEqual([live.length, plainHash(live)]);
   });
-  fc.assert(property, { seed: 1 });
+  await fc.assert(property, { seed: 1 });
 });
 
-it("shares equal parts of two values without changing the text of either", () => {
+it("shares equal parts of two values without changing the text of either", async () => {
   const { json } = fc.letrec((tie) => ({
     json: fc.oneof(
       { maxDepth: 3 },
@@ -65,7 +65,7 @@ it("shares equal parts of two values without changing the text of either", () =>
     expect(JSON.stringify([shareEqual(JSON.parse(one), model), model])).toBe(`[${one},${other}]`);
     expect(shareEqual(JSON.parse(other), model)).toBe(model);
   });
-  fc.assert(property, { seed: 1, numRuns: 2_000 });
+  await fc.assert(property, { seed: 1, numRuns: 2_000 });
 });
 
 it.each([templateEntry("tpl-1", 1), replicaEntry("tpl-1", "a", 1)])(

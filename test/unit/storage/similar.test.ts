@@ -32,7 +32,7 @@ const change = fc.record({
 
 it.each(Object.entries<z.ZodType>(ENTRY_SCHEMAS))(
   "parses each of a series of %s values as its schema does",
-  (_kind, schema) => {
+  async (_kind, schema) => {
     const examples = generateExamples(schema).map((one) => JSON.stringify(schema.parse(one)));
     const series = fc.tuple(fc.constantFrom(...examples), fc.array(change, { minLength: 20 }));
     const property = fc.property(series, ([example, changes]) => {
@@ -52,7 +52,7 @@ it.each(Object.entries<z.ZodType>(ENTRY_SCHEMAS))(
       }
       expect(JSON.stringify(first)).toBe(example);
     });
-    fc.assert(property, { seed: 1, numRuns: 20 });
+    await fc.assert(property, { seed: 1, numRuns: 20 });
   },
 );
 

@@ -92,7 +92,7 @@ async function respond(
 
 export function serveGrpc(connection: Duplex, handle: GrpcHandler): void {
   createServer()
-    .on("stream", (stream, headers) => void respond(stream, headers, handle))
+    .on("stream", (stream: ServerHttp2Stream, headers) => void respond(stream, headers, handle))
     .emit("connection", connection);
 }
 

@@ -2,11 +2,12 @@
 import { once } from "node:events";
 import { STATUS_CODES, ServerResponse, type IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
-import { Duplex } from "node:stream";
+import type { Duplex } from "node:stream";
 import type { z } from "zod";
 import { readBytes } from "../../api/client.ts";
 import { DockerError } from "./errors.ts";
 import { parseFields } from "./field-names.ts";
+import { joinStreams } from "../../../system/join-streams.ts";
 
 export const API_VERSION = "1.44";
 export const RAW_STREAM = "application/vnd.docker.raw-stream";
@@ -126,7 +127,7 @@ export class Exchange {
     this.#writeHead(101, { Connection: "Upgrade", Upgrade: protocol });
     socket.once("end", () => socket.destroy());
     // HTTP/2 would take over a socket's handle, and bypass what the socket has buffered.
-    return Duplex.from({ readable: socket, writable: socket }).on("error", () => undefined);
+    return joinStreams({ readable: socket, writable: socket }).on("error", () => undefined);
   }
 
   send(status: number, value?: object): void {

@@ -1,26 +1,26 @@
 /**
- * Implements the `Tracer` port with OpenTelemetry's SDK, which reads the other `OTEL_*` variables
- * itself. Import this file only when tracing is on.
+ * Implements the `Tracer` port with OpenTelemetry's SDK, whose exporters read their `OTEL_*`
+ * variables themselves. Import this file only when tracing is on.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { readFile } from "node:fs/promises";
 import { createSecureContext, rootCertificates } from "node:tls";
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, TraceFlags, trace } from "@opentelemetry/api";
-import {
-  ExportResultCode,
-  getNumberFromEnv,
-  getStringFromEnv,
-  parseTraceParent,
-} from "@opentelemetry/core";
+import { ExportResultCode, getStringFromEnv, parseTraceParent } from "@opentelemetry/core";
 import { OTLPTraceExporter as JsonExporter } from "@opentelemetry/exporter-trace-otlp-http";
 import { OTLPTraceExporter as ProtobufExporter } from "@opentelemetry/exporter-trace-otlp-proto";
-import { detectResources, envDetector, resourceFromAttributes } from "@opentelemetry/resources";
+import {
+  detectResources,
+  resourceAttributesEnvDetector,
+  resourceFromAttributes,
+  serviceNameEnvDetector,
+} from "@opentelemetry/resources";
 import {
   AlwaysOnSampler,
-  BasicTracerProvider,
   BatchSpanProcessor,
+  TracerProvider,
   type SpanExporter,
-} from "@opentelemetry/sdk-trace-base";
+} from "@opentelemetry/sdk-trace";
 import {
   withTimeLimit,
   type Clock,
@@ -31,11 +31,10 @@ import {
 import type { NamedProxy } from "../../../system/outgoing/proxies.ts";
 import { createProxyAgent } from "../../../system/outgoing/proxy-clients.ts";
 import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../../../system/tls-failures.ts";
+import { readBatchOptions, readSampler } from "./sdk-variables.ts";
 import type { TraceTarget } from "./target.ts";
 
 const NAME = "templatecenter";
-/** A killed daemon loses the spans of this interval. The SDK's default is five times as long. */
-const BATCH_MS = 1_000;
 /** Longest time by which a collector can delay the daemon's exit. */
 const LAST_EXPORT_MS = 2_000;
 const CONNECT_MS = 10_000;
@@ -124,21 +123,22 @@ export function openOtlpTracer(target: TraceTarget, deps: OtlpDeps): OpenTracer 
   const { nodeId, version, clock } = deps;
   // The SDK cannot end a span that another process began. One provider therefore only makes ids
   // and samples, and a second one records spans under the ids that it is given.
-  const sampling = new BasicTracerProvider().getTracer(NAME);
+  const sampling = new TracerProvider({ sampler: readSampler() }).getTracer(NAME);
   let given = { traceId: "", spanId: "" };
   const own = { "service.name": NAME, "service.version": version, "service.instance.id": nodeId };
-  const scheduledDelayMillis = getNumberFromEnv("OTEL_BSP_SCHEDULE_DELAY") ?? BATCH_MS;
-  const provider = new BasicTracerProvider({
-    resource: resourceFromAttributes(own).merge(detectResources({ detectors: [envDetector] })),
+  const detected = detectResources({
+    detectors: [resourceAttributesEnvDetector, serviceNameEnvDetector],
+  });
+  const provider = new TracerProvider({
+    resource: resourceFromAttributes(own).merge(detected),
     sampler: new AlwaysOnSampler(),
     idGenerator: { generateTraceId: () => given.traceId, generateSpanId: () => given.spanId },
     spanProcessors: [
-      new BatchSpanProcessor(createExporter(target, deps), { scheduledDelayMillis }),
+      new BatchSpanProcessor({ exporter: createExporter(target, deps), ...readBatchOptions() }),
     ],
   });
   const recording = provider.getTracer(NAME, version);
   const current = new AsyncLocalStorage<{ span: string | undefined }>();
-  let running = 0;
   return {
     now: () => clock.now(),
     begin(parent) {
@@ -164,14 +164,11 @@ export function openOtlpTracer(target: TraceTarget, deps: OtlpDeps): OpenTracer 
     },
     async within({ span }, work) {
       const store: { span: string | undefined } = { span };
-      running++;
       try {
         return await current.run(store, work);
       } finally {
         // Timers and connections that the work has opened keep the store, and do other work later.
         store.span = undefined;
-        // Before Node.js 24, an enabled storage slows every promise of the process.
-        if (--running === 0) current.disable();
       }
     },
     current: () => current.getStore()?.span,

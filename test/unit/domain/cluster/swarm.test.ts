@@ -12,9 +12,9 @@ import {
 } from "../../../../src/domain/index.ts";
 
 describe("a bitfield", () => {
-  it("contains the indexes that were added and not removed, and their number", () => {
+  it("contains the indexes that were added and not removed, and their number", async () => {
     const step = fc.tuple(fc.boolean(), fc.integer({ min: 0, max: 36 }));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step), (steps) => {
         const field = new Bitfield(37);
         const set = new Set<number>();

@@ -51,7 +51,7 @@ const after = (...types: Type[]): SandboxModel =>
     toSandboxModel(info, { kind: "reserved" }),
   );
 
-it("after any events, the API's fields agree with each other and with the stored row", () => {
+it("after any events, the API's fields agree with each other and with the stored row", async () => {
   const events = fc.array(fc.constantFrom(...Object.values(EVENTS)), { size: "large" });
   const check = (kind: "reserved" | "arriving", all: SandboxEvent[]) => {
     let model = toSandboxModel(info, { kind });
@@ -74,7 +74,9 @@ it("after any events, the API's fields agree with each other and with the stored
       }
     }
   };
-  fc.assert(fc.property(fc.constantFrom("reserved", "arriving"), events, check), { numRuns: 300 });
+  await fc.assert(fc.property(fc.constantFrom("reserved", "arriving"), events, check), {
+    numRuns: 300,
+  });
 });
 
 it.each(["delete", "depart"] as const)("nothing follows %s", (last) => {

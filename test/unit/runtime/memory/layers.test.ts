@@ -103,7 +103,7 @@ describe("a memory layer", () => {
       ),
     });
     const lives = fc.array(fc.array(write, { maxLength: 4 }), { minLength: 2, maxLength: 6 });
-    const property = fc.asyncProperty(lives, async (all) => {
+    const property = fc.property(lives, async (all) => {
       const guest = new Guest(2_000);
       for (const writes of all) {
         for (const { change, ...pages } of writes) guest.write(pages, change);

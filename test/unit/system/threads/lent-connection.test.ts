@@ -6,12 +6,13 @@ import { Agent, type IncomingMessage, type ServerResponse, createServer, get } f
 import { type AddressInfo, type Socket, connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Duplex, PassThrough } from "node:stream";
+import { PassThrough } from "node:stream";
 import { buffer, text } from "node:stream/consumers";
 import { MessageChannel } from "node:worker_threads";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { ThreadLink } from "../../../../src/system/threads/thread-link.ts";
 import { sendParts } from "../../../../src/daemon/http/kit/bulk-body.ts";
+import { joinStreams } from "../../../../src/system/join-streams.ts";
 
 type Parts = AsyncGenerator<Uint8Array, void>;
 
@@ -147,8 +148,8 @@ test("pipelined requests get their bodies in order, and HTTP/1.0 gets no chunks"
 test("a connection without a descriptor gets its body through the server's thread", async () => {
   const { server } = await serve(() => readFrom(LARGE.subarray(0, 1_000_000)));
   const [up, down] = [new PassThrough(), new PassThrough()];
-  server.emit("connection", Duplex.from({ readable: up, writable: down }).on("error", vi.fn()));
-  const createConnection = () => Duplex.from({ readable: down, writable: up }) as Socket;
+  server.emit("connection", joinStreams({ readable: up, writable: down }).on("error", vi.fn()));
+  const createConnection = () => joinStreams({ readable: down, writable: up }) as Socket;
   const response = await new Promise<IncomingMessage>((done) => get({ createConnection }, done));
   expect((await buffer(response)).equals(LARGE.subarray(0, 1_000_000))).toBe(true);
 });

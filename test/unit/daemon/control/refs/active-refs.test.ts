@@ -36,7 +36,7 @@ const step = fc.tuple(
   }),
 );
 
-it("behaves like a plain list of refs after any changes", () => {
+it("behaves like a plain list of refs after any changes", async () => {
   const property = fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const refs = new ActiveRefs();
     let plain: RuntimeRef[] = [];
@@ -61,7 +61,7 @@ it("behaves like a plain list of refs after any changes", () => {
       expect(found).toEqual(plain.filter((one) => one.source === source));
     }
   });
-  fc.assert(property, RUNS);
+  await fc.assert(property, RUNS);
 });
 
 it("tells sandboxes apart when there are enough to share buckets and fill pages", () => {

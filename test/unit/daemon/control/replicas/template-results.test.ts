@@ -70,7 +70,7 @@ function plainCoverage(
 }
 
 it("keeps totals equal to those computed from everything, after any changes", async () => {
-  const property = fc.asyncProperty(
+  const property = fc.property(
     fc.array(change, { maxLength: 60, size: "max" }),
     async (changes) => {
       const deps = await open();

@@ -1,7 +1,6 @@
 import { once } from "node:events";
 import { createServer } from "node:https";
 import { connect, type AddressInfo } from "node:net";
-import { Duplex } from "node:stream";
 import { text } from "node:stream/consumers";
 import { readFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
@@ -9,6 +8,7 @@ import { sendRequest } from "../../../../../src/daemon/http/forward/client.ts";
 import { securePort } from "../../../../../src/daemon/http/gateway/port-options.ts";
 import type { SandboxInfo } from "../../../../../src/domain/index.ts";
 import { makeDomain } from "../../../../support/e2b-domain.ts";
+import { joinStreams } from "../../../../../src/system/join-streams.ts";
 
 test("a port that is listed as HTTPS is reached with any certificate", async () => {
   const domain = makeDomain();
@@ -19,7 +19,7 @@ test("a port that is listed as HTTPS is reached with any certificate", async () 
   onTestFinished(() => void server.close());
   // A connection to a guest is a stream, not a socket.
   const socket = connect((server.address() as AddressInfo).port, "127.0.0.1");
-  const stream = Duplex.from({ readable: socket, writable: socket });
+  const stream = joinStreams({ readable: socket, writable: socket });
   const connection = await securePort(stream, { https_ports: [443] } as SandboxInfo, 443);
   expect(await text(await sendRequest(connection, { method: "GET", path: "/" }))).toBe("secure");
 });
