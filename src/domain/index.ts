@@ -30,7 +30,6 @@ export * from "./base/event.ts";
 export * from "./base/fair-queue.ts";
 export * from "./base/fair-shares.ts";
 export * from "./base/fields.ts";
-export * from "./base/groups.ts";
 export * from "./base/ids.ts";
 export * from "./base/changes.ts";
 export * from "./base/host-limits.ts";

@@ -4,7 +4,6 @@
  * It is its own quorum and decides everything at once.
  */
 import { createHash } from "node:crypto";
-import pDefer from "p-defer";
 import type { AppError, Catalog, Clock, Entry, Holding, Log, Random } from "../domain/index.ts";
 import { createAdmission, type Admission } from "./members/admission.ts";
 import { createMaintenance } from "./maintenance.ts";
@@ -147,7 +146,7 @@ export function createCluster(options: ClusterOptions): Cluster {
   });
   const suspensions = createSuspensions({ ...deps, registers, liveness, voterCandidates });
   const warnings = createWarnings(deps);
-  const { promise: copied, resolve: onCopy } = pDefer<AppError>();
+  const { promise: copied, resolve: onCopy } = Promise.withResolvers<AppError>();
   const welcome = createWelcome({ ...deps, admission, warnings, onCopy, identity });
 
   registers.restored.onChange((voter, isRestored) => {

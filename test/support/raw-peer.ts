@@ -1,5 +1,4 @@
 /** A peer that speaks libp2p as members do, then writes arbitrary bytes. */
-import "../../src/gossip/libp2p/polyfill.ts";
 import { generateKeyPair } from "@libp2p/crypto/keys";
 import type { PrivateKey } from "@libp2p/interface";
 import { noise } from "@libp2p/noise";

@@ -3,7 +3,7 @@
  * of projects share one label, because everybody may read metrics.
  */
 import { Counter, Gauge, type Registry } from "prom-client";
-import { groupBy, splitName, type Clock, type WebhookProgress } from "../../domain/index.ts";
+import { splitName, type Clock, type WebhookProgress } from "../../domain/index.ts";
 
 type Backlog = WebhookProgress & { readonly webhook: string; readonly scope: string };
 
@@ -42,8 +42,10 @@ export function countWebhooks(registry: Registry, prefix: string): WebhookMetric
       registers,
       collect() {
         this.reset();
-        for (const [scope, ofScope] of groupBy(backlog(), (backlog) => backlog.scope)) {
-          for (const [webhook, all] of groupBy(ofScope, (backlog) => toLabel(backlog.webhook))) {
+        for (const [scope, ofScope] of Map.groupBy(backlog(), (backlog) => backlog.scope)) {
+          for (const [webhook, all] of Map.groupBy(ofScope, (backlog) =>
+            toLabel(backlog.webhook),
+          )) {
             this.labels(webhook, scope).set(read(all));
           }
         }

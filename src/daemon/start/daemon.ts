@@ -4,7 +4,6 @@
  */
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
-import pDefer from "p-defer";
 import {
   HISTORY_SPANS,
   reportAccelerator,
@@ -106,7 +105,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const work = createBuilds(state, images, steps);
   const { artifacts, files, origins } = work;
   let draining = false;
-  const { promise: restartWanted, resolve: restart } = pDefer<string>();
+  const { promise: restartWanted, resolve: restart } = Promise.withResolvers<string>();
   state.mounts.onMoved(restart);
   const http: { listening?: Listening } = {};
   const bucket =

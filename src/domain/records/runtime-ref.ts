@@ -4,7 +4,6 @@
  * Here "snapshot" includes templates, because their sandboxes run on a snapshot as well.
  */
 import { z } from "zod";
-import { groupBy } from "../base/groups.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 
 const rfc3339 = z.iso.datetime({ offset: true });
@@ -133,7 +132,7 @@ export function refreshRows(
   const own = active.filter((ref) => ref.source === context.source);
   const rows = new Map<number, RuntimeRef>();
   const seen = new Set<number>();
-  const bySandbox = groupBy(own, (ref) => ref.sandbox_id);
+  const bySandbox = Map.groupBy(own, (ref) => ref.sandbox_id);
   for (const observedRef of observed) {
     if (observedRef.snapshot_id === "" || observedRef.sandbox_id === "") continue;
     const bound = (bySandbox.get(observedRef.sandbox_id) ?? []).filter(

@@ -7,7 +7,6 @@ import { managingClientSchema } from "../access/managing-client.ts";
 import { readOwner } from "../access/owner-labels.ts";
 import { projectField } from "../access/ownership.ts";
 import { ownerSchema } from "../access/project.ts";
-import { groupBy } from "../base/groups.ts";
 import { AppError } from "../base/errors.ts";
 import { JOB_STATUSES, isActiveJob } from "../records/job.ts";
 import { LIMITS } from "../base/limits.ts";
@@ -350,7 +349,7 @@ export type LineageEntry = z.infer<typeof lineageSchema>;
  */
 export function lineage(records: Iterable<TemplateRecord>, id?: string): LineageEntry[] {
   const known = new Map([...records].map((record) => [record.template_id, record]));
-  const children = groupBy(known.values(), (record) => record.parent_id ?? "");
+  const children = Map.groupBy(known.values(), (record) => record.parent_id ?? "");
   children.delete("");
   const findRoot = (start: string): string => {
     const seen = new Set<string>();

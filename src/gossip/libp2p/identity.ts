@@ -1,5 +1,4 @@
 /** Manages the node's key, which determines its peer id and signs its messages. */
-import "./polyfill.ts";
 import { chmod, open, readFile, rename, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from "@libp2p/crypto/keys";

@@ -1,6 +1,4 @@
 /** Only this folder imports libp2p. */
-import "./polyfill.ts";
-
 export { newIdentity, openIdentity } from "./identity.ts";
 export type { TransportOptions } from "./options.ts";
 export { createTransport } from "./transport.ts";

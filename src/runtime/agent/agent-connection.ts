@@ -4,7 +4,6 @@
  */
 import { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import pDefer from "p-defer";
 import {
   AppError,
   type Clock,
@@ -124,9 +123,9 @@ export class AgentConnection implements Sender {
   defaultVariables: readonly string[] = [];
   /** Resolves when the connection is closed by either side. */
   readonly closed: Promise<void>;
-  readonly #closed = pDefer<undefined>();
-  #renewed = pDefer<undefined>();
-  readonly #ready = pDefer<readonly Found[]>();
+  readonly #closed = Promise.withResolvers<undefined>();
+  #renewed = Promise.withResolvers<undefined>();
+  readonly #ready = Promise.withResolvers<readonly Found[]>();
 
   /**
    * @param logFrom position up to which the log is known
@@ -370,7 +369,7 @@ export class AgentConnection implements Sender {
     this.#channel = channel;
     this.#transferredBytes = 0;
     this.#deps = { ...this.#deps, onLog };
-    this.#renewed = pDefer();
+    this.#renewed = Promise.withResolvers();
     this.#held = [];
     this.#deferred = undefined;
     this.renew(identity);
@@ -383,7 +382,7 @@ export class AgentConnection implements Sender {
   handOver(identity: GuestIdentity): void {
     this.#usedAt = this.#deps.clock.monotonic();
     this.takeTraffic();
-    this.#renewed = pDefer();
+    this.#renewed = Promise.withResolvers();
     this.renew(identity);
   }
 
@@ -549,7 +548,7 @@ export class AgentConnection implements Sender {
     for (const stream of this.#streams.values()) stream.fail(error);
     this.#streams.clear();
     this.#channel.destroy();
-    this.#closed.resolve();
+    this.#closed.resolve(undefined);
   }
 
   takeTraffic(): GuestTraffic {
@@ -596,7 +595,7 @@ export class AgentConnection implements Sender {
       this.#ready.resolve(this.#found);
     } else if (type === RESPONSE.done && id === 0) {
       this.#advanceHandshake();
-      this.#renewed.resolve();
+      this.#renewed.resolve(undefined);
     } else if (type === RESPONSE.log && payload.length > 8) {
       // In place of a stream's number, the frame has the source and the age of its bytes.
       const origin = {

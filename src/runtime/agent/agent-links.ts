@@ -1,6 +1,5 @@
 /** The host's side of the agent's private networks and clients' folders. */
 import { constants } from "node:os";
-import pDefer from "p-defer";
 import {
   AppError,
   type GuestLinks,
@@ -155,7 +154,7 @@ export class AgentLinks implements GuestLinks {
   #getMount(path: string): AwaitedMount {
     const known = this.#mounts.get(path);
     if (known !== undefined) return known;
-    const { promise: result, resolve } = pDefer<number | undefined>();
+    const { promise: result, resolve } = Promise.withResolvers<number | undefined>();
     // The wait ends with this guest, so that the client can serve the sandbox's next guest.
     void this.#connection.closed.then(() => resolve(undefined));
     const mount = { result, resolve, isAttached: false };

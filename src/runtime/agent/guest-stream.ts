@@ -2,7 +2,6 @@
  * One stream of a guest's agent: a process, a file, a socket or an operation. The agent sends no
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
-import pDefer from "p-defer";
 import { AppError, type Clock, type ProcessEnd } from "../../domain/index.ts";
 import { freeBuffer, isWholeBuffer } from "../../system/free-buffer.ts";
 import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
@@ -77,10 +76,10 @@ export class GuestStream {
   readonly started: Promise<Buffer>;
   /** Resolves with its end; undefined when the connection failed before. */
   readonly over: Promise<StreamEnd | undefined>;
-  readonly #over = pDefer<StreamEnd | undefined>();
+  readonly #over = Promise.withResolvers<StreamEnd | undefined>();
   /** Requests within the stream, whose responses come in their order. */
   #requests: { resolve: (response: Buffer) => void; reject: (error: Error) => void }[] = [];
-  readonly #started = pDefer<Buffer>();
+  readonly #started = Promise.withResolvers<Buffer>();
 
   constructor(id: number, connection: Sender, kind: { isProcess: boolean; isAwaited: boolean }) {
     this.id = id;

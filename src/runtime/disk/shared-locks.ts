@@ -2,7 +2,6 @@
  * Orders the work of all threads on shared files. The main thread has the locks. Each thread knows
  * its own users of a key, and the main thread asks the others.
  */
-import pDefer from "p-defer";
 import { KeyedLock } from "../../domain/index.ts";
 
 export interface KeyUsers {
@@ -24,13 +23,13 @@ export class ThreadUsers implements KeyUsers {
 
   use(key: string, onLeft?: () => void): () => void {
     const users = this.#users.get(key) ?? new Set();
-    const { promise: user, resolve } = pDefer<undefined>();
+    const { promise: user, resolve } = Promise.withResolvers<undefined>();
     this.#users.set(key, users.add(user));
     return () => {
       if (!users.delete(user)) return;
       if (users.size === 0) this.#users.delete(key);
       onLeft?.();
-      resolve();
+      resolve(undefined);
     };
   }
 

@@ -9,7 +9,6 @@ import { rm } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import { LRUCache } from "lru-cache";
-import pDefer from "p-defer";
 import { backoffMs, errorText, type CompactManifest } from "../../domain/core.ts";
 import { realClock as clock } from "../../system/clock.ts";
 import { isAlive } from "../../system/processes/process-id.ts";
@@ -58,7 +57,7 @@ export class NbdServer {
   #usedAt = clock.monotonic();
   #reportedWaiting = "";
   #isEnding = false;
-  readonly #unused = pDefer<undefined>();
+  readonly #unused = Promise.withResolvers<undefined>();
 
   /** @param dir the chunk store's folder */
   constructor(dir: string, identity: string) {
@@ -80,7 +79,7 @@ export class NbdServer {
 
   endWhenUnused(): void {
     this.#isEnding = true;
-    if (this.#guests.size === 0) this.#unused.resolve();
+    if (this.#guests.size === 0) this.#unused.resolve(undefined);
   }
 
   #report = (message: FromServer): void => this.#daemon?.send(message);
@@ -92,7 +91,7 @@ export class NbdServer {
     socket.once("close", () => {
       if (this.#daemon?.socket !== socket) return;
       this.#daemon = undefined;
-      if (this.#guests.size === 0) this.#unused.resolve();
+      if (this.#guests.size === 0) this.#unused.resolve(undefined);
     });
     send({ kind: "hello", identity: this.#identity });
     this.#reportedWaiting = "";
@@ -174,7 +173,7 @@ export class NbdServer {
     const now = clock.monotonic();
     if (this.#guests.size > 0) this.#usedAt = now;
     const idleMs = this.#daemon === undefined ? ALONE_MS : IDLE_MS;
-    if (now - this.#usedAt > (this.#isEnding ? 0 : idleMs)) return this.#unused.resolve();
+    if (now - this.#usedAt > (this.#isEnding ? 0 : idleMs)) return this.#unused.resolve(undefined);
     const guests = this.#threads.poll();
     const pids = guests.map(({ pid }) => pid).join();
     if (pids !== this.#reportedWaiting) this.#report({ kind: "waiting", guests });

@@ -1,5 +1,5 @@
 /** The table of the cluster's sandboxes. */
-import { type SandboxInfo, type SandboxPage, groupBy } from "../../domain/index.ts";
+import type { SandboxInfo, SandboxPage } from "../../domain/index.ts";
 import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { type ComposeMember, readCompose } from "../models/labels.ts";
@@ -44,7 +44,7 @@ function composeHead(
 
 /** The containers of a compose project stand together, at the place of the newest one. */
 function groupedRows(rows: SandboxRows): Html[] {
-  const groups = groupBy(rows.boxes, (box) => readCompose(box)?.href ?? box);
+  const groups = Map.groupBy(rows.boxes, (box) => readCompose(box)?.href ?? box);
   return [...groups.values()].flatMap((boxes) => {
     const compose = boxes[0] && readCompose(boxes[0]);
     const members = boxes.map((box) => sandboxRow(box, rows, compose !== undefined));

@@ -1,6 +1,5 @@
 /** Routes of `docker exec`. As with dockerd, the ids of these commands end with this process. */
 import { randomBytes } from "node:crypto";
-import pDefer from "p-defer";
 import { z } from "zod";
 import { toErrorCode, toExitCode } from "../../../domain/index.ts";
 import { parseDetachKeys } from "../../sandboxes/detach-keys.ts";
@@ -70,7 +69,7 @@ async function runExec(
     stdin: attachments.some(({ stdin }) => stdin),
     terminal: config.Tty ? toTerminal(size) : undefined,
   };
-  const started = pDefer<undefined>();
+  const started = Promise.withResolvers<undefined>();
   exec.started = started.promise;
   events.publishContainer(`exec_start: ${describeCommand(config.Cmd)}`, exec.container, {
     execID: exec.id,
@@ -80,7 +79,7 @@ async function runExec(
       onOutput: (source, bytes) => sendOutput(attachments, source, bytes),
     });
     exec.pid = process.pid;
-    started.resolve();
+    started.resolve(undefined);
     exec.exitCode = (await relayProcess(process, attachments)) ?? toExitCode(undefined);
   } catch (error) {
     const { exitCode, text } = describeStartError(
@@ -96,7 +95,7 @@ async function runExec(
     execID: exec.id,
     exitCode: String(exec.exitCode),
   });
-  started.resolve();
+  started.resolve(undefined);
 }
 
 const isRunning = ({ started, exitCode }: Exec): boolean =>

@@ -18,7 +18,6 @@ import {
   explainStep,
   gcStep,
   getArchitecture,
-  groupBy,
   inScope,
   isActiveJob,
   keptUntil,
@@ -90,7 +89,7 @@ export function createCollection(deps: CollectionDeps): Collection {
       artifact,
       sight: cleanup.sight(artifact, references.get(artifact.artifact_id)),
     }));
-    const byDigest = groupBy(seen, ({ artifact }) => artifact.digest);
+    const byDigest = Map.groupBy(seen, ({ artifact }) => artifact.digest);
     const countFreed = createFreedCounter(deps.catalog, seen);
     const items: Item[] = [];
     for (const observation of seen) {

@@ -1,6 +1,5 @@
 /** Finds the pulled images on this node that may be dropped, and what still uses them. */
 import {
-  groupBy,
   isFromImage,
   isInService,
   isRegistryImage,
@@ -56,7 +55,7 @@ export function listPulledImages(deps: PulledImageDeps, only?: string): PulledIm
   if (packed.size === 0) return [];
   const jobs = [...records.list("job")];
   const references = referencesByArtifact({ templates: records.list("template"), jobs });
-  const jobUses = groupBy(
+  const jobUses = Map.groupBy(
     jobs.flatMap(({ artifact_id = "", artifact_ids = [], updated_at }) =>
       [artifact_id, ...artifact_ids].map((id) => ({ id, updated_at })),
     ),
@@ -91,7 +90,7 @@ export function listPulledImages(deps: PulledImageDeps, only?: string): PulledIm
     return { digest, artifacts, templates, isInUse, usedAtMs };
   };
   const held = store.inventory().filter(({ artifact }) => packed.has(artifact.digest));
-  return [...groupBy(held, ({ artifact }) => artifact.digest)]
+  return [...Map.groupBy(held, ({ artifact }) => artifact.digest)]
     .flatMap(([digest, sidecars]) => {
       const ids = sidecars.map(({ artifact }) => artifact.artifact_id);
       return describe(digest, ids) ?? [];

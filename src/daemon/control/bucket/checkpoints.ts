@@ -1,6 +1,6 @@
 /** The bucket as a holder of the checkpoints of durable sandboxes and volumes. */
 import { z } from "zod";
-import { AppError, groupBy, itemKeys } from "../../../domain/index.ts";
+import { AppError, itemKeys } from "../../../domain/index.ts";
 import {
   savedCheckpointSchema,
   type CheckpointHolder,
@@ -107,7 +107,7 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
   /** A subject's newest checkpoint here stays, also if the bucket has missed a later one. */
   async findUnused(all: readonly BucketEntry[]): Promise<[BucketEntry, number][]> {
     const unused: [BucketEntry, number][] = [];
-    for (const [record_id, versions] of groupBy(all, ({ subject }) => subject)) {
+    for (const [record_id, versions] of Map.groupBy(all, ({ subject }) => subject)) {
       const named = this.#deps.saved.get(record_id)?.saved?.checkpoint_id;
       const kept = named === undefined ? [] : [named, findNewest(versions)?.saved.checkpoint_id];
       for (const entry of versions.filter(({ version }) => !kept.includes(version))) {
@@ -131,7 +131,7 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
     const checkpoints = found.filter(({ kind }) => kind === this.kind);
     const warnings: string[] = [];
     let count = 0;
-    for (const [record_id, versions] of groupBy(checkpoints, ({ subject }) => subject)) {
+    for (const [record_id, versions] of Map.groupBy(checkpoints, ({ subject }) => subject)) {
       const intact = versions.filter(({ digests }) =>
         digests.every((digest) => files.isIntact(digest)),
       );

@@ -2,12 +2,7 @@
  * Limits the root filesystems that only the build cache keeps on this node. A result of a few
  * kilobytes needs its whole parent, so the sizes of the results alone are no limit.
  */
-import {
-  groupBy,
-  measureSharing,
-  toPartedImage,
-  type ArtifactRecord,
-} from "../../../domain/index.ts";
+import { measureSharing, toPartedImage, type ArtifactRecord } from "../../../domain/index.ts";
 import type { Cleanup } from "../artifacts/cleanup.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { StepCache } from "./step-cache.ts";
@@ -28,7 +23,7 @@ function listUnneeded({ cache, store, cleanup }: CachedParentDeps): Parent[] {
   const digests = cache.listParents();
   if (digests.length === 0) return [];
   const held = store.inventory().map(({ artifact }) => artifact);
-  const byDigest = groupBy(held, ({ digest }) => digest);
+  const byDigest = Map.groupBy(held, ({ digest }) => digest);
   const findUse = cleanup.recordedUses();
   return digests
     .map((digest) => ({ digest, artifacts: byDigest.get(digest) ?? [] }))

@@ -5,7 +5,6 @@
 import {
   AppError,
   errorText,
-  groupBy,
   isNoFile,
   type HashOptions,
   type LinkedFile,
@@ -81,7 +80,7 @@ export class ContentScrub {
       const identity = file.digest === digest ? await files.identify(file.path) : undefined;
       if (identity !== undefined) found.push({ ...file, identity });
     }
-    for (const links of groupBy(found, ({ identity }) => identity).values()) {
+    for (const links of Map.groupBy(found, ({ identity }) => identity).values()) {
       // The store's link comes last, and stays while sandboxes change their folders.
       const file = links.at(-1);
       if (file === undefined || (await this.#isIntact(file, { signal }))) continue;

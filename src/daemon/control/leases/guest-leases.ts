@@ -2,7 +2,6 @@
  * Temporary guests. A lease keeps a guest that runs no command: the guest of a stopped sandbox, or
  * a sandbox with a `purpose`. The end of the last lease stops or deletes that guest.
  */
-import pDefer from "p-defer";
 import {
   KeyedLock,
   type SandboxInfo,
@@ -97,14 +96,14 @@ export class GuestLeases {
 
   #add(id: string): Release {
     const leases = this.#open.get(id) ?? new Set();
-    const { promise: ended, resolve } = pDefer<undefined>();
+    const { promise: ended, resolve } = Promise.withResolvers<undefined>();
     this.#open.set(id, leases.add(ended));
     if (this.#find(id)?.status === "STOPPED") this.#diskReads.add(ended);
     const endUse = this.#deps.sandboxes.beginUse(id);
     return async () => {
       if (!leases.delete(ended)) return;
       endUse();
-      resolve();
+      resolve(undefined);
       if (leases.size > 0) return;
       this.#open.delete(id);
       // The idle timeout deletes a sandbox with a purpose whose deletion has failed.

@@ -2,7 +2,7 @@
 import type { Stats } from "node:fs";
 import { lstat, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { groupBy, noneIfNoFolder, slices } from "../../../domain/index.ts";
+import { noneIfNoFolder, slices } from "../../../domain/index.ts";
 
 export interface FileLink extends Pick<Stats, "dev" | "ino" | "nlink"> {
   readonly path: string;
@@ -33,7 +33,7 @@ export async function listFiles(dirs: readonly string[]): Promise<FileLink[]> {
 
 /** Returns the first link of each file that has no links besides these. */
 export const listUnshared = (links: readonly FileLink[]): FileLink[] =>
-  [...groupBy(links, ({ dev, ino }) => `${dev} ${ino}`).values()].flatMap((same) =>
+  [...Map.groupBy(links, ({ dev, ino }) => `${dev} ${ino}`).values()].flatMap((same) =>
     same.slice(0, 1).filter(({ nlink }) => nlink <= same.length),
   );
 

@@ -11,7 +11,6 @@ import {
   acquireRows,
   errorText,
   isInventoryId,
-  groupBy,
   nextGeneration,
   refreshRows,
   releaseRef,
@@ -212,7 +211,7 @@ class NodeRefs implements RuntimeRefs {
     const newest = this.#lastId;
     // The report says nothing about a ref that was acquired after it.
     const isLater = (ref: RuntimeRef) => ref.id > newest;
-    const sandboxes = groupBy(observed, ({ sandbox_id }) => sandbox_id);
+    const sandboxes = Map.groupBy(observed, ({ sandbox_id }) => sandbox_id);
     // The driver's report is only right at this moment, and has no more sandboxes than one host.
     const size = source === "driver" ? Infinity : REFS_PER_TURN;
     let news: RuntimeRef[] = [];

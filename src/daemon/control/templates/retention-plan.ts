@@ -7,7 +7,6 @@ import {
   type RetentionPolicy,
   SCANNED_PER_TURN,
   type TemplateRecord,
-  groupBy,
   isActiveJob,
   isDerived,
   isImage,
@@ -81,7 +80,7 @@ export async function planAll(
       template.variant_of === undefined && (!isOff || template.expire_after_s !== undefined),
   );
   const limits = new Map<string, string>();
-  const lines = policy.keep_last > 0 ? groupBy(templates, lineKey) : [];
+  const lines = policy.keep_last > 0 ? Map.groupBy(templates, lineKey) : [];
   for await (const some of slicesInTurns(clock, lines, SCANNED_PER_TURN)) {
     for (const [key, line] of some) limits.set(key, limitOfLine(policy, line, clock.now()) ?? "");
   }

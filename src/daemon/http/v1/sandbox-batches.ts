@@ -1,5 +1,4 @@
 /** The route that starts many sandboxes with one request. */
-import pDefer from "p-defer";
 import {
   assertNoProblems,
   httpRuleProblems,
@@ -87,12 +86,12 @@ const batch = route(
     const lines = openLines(clock, () => left.abort());
     const errors: unknown[] = [];
     const rows: Promise<void>[] = [];
-    const { promise: first, resolve: onFirst } = pDefer<undefined>();
+    const { promise: first, resolve: onFirst } = Promise.withResolvers<undefined>();
     const onResult = (result: BatchResult): void => {
       lines.send(toEvent(result));
       if ("sandbox" in result) {
         rows.push(auditPart(deps, c, result.sandbox.sandbox_id));
-        return onFirst();
+        return onFirst(undefined);
       }
       const isNew = !signal.aborted && !errors.includes(result.error);
       if (isNew) logFailure(log, result.error, { request_id: context.requestId });

@@ -1,7 +1,6 @@
 import { describe, expect, it, test } from "vitest";
 import {
   graceInForce,
-  groupBy,
   limitOfLine,
   lineKey,
   templateLine,
@@ -54,7 +53,7 @@ const plan = (
     now: NOW,
     ...sight,
   };
-  const limits = [...groupBy(templates, lineKey)].map(
+  const limits = [...Map.groupBy(templates, lineKey)].map(
     ([key, line]) => [key, limitOfLine(whole, line, seen.now) ?? ""] as const,
   );
   return planRetention(whole, seen, new Map(limits));

@@ -2,7 +2,6 @@
  * The target's side of a move. It fetches the source's checkpoints. After the final one it loads
  * the guest, and commits the move only when all that is left is to let the guest run.
  */
-import pDefer, { type DeferredPromise } from "p-defer";
 import {
   AppError,
   assertStartsGuests,
@@ -55,7 +54,7 @@ export class IncomingMove {
   readonly #copy: CheckpointCopy;
   readonly #abort = new AbortController();
   readonly #signal: AbortSignal;
-  readonly #ended: DeferredPromise<void> = pDefer();
+  readonly #ended: PromiseWithResolvers<void> = Promise.withResolvers();
   #current: { readonly round: number; readonly outcome: Promise<Outcome> } | undefined;
   #progress = 0;
   #memory: MemoryReservation | undefined;

@@ -1,5 +1,4 @@
 /** Moves this node's sandboxes and volumes away, takes those of other nodes, and settles both. */
-import pDefer from "p-defer";
 import {
   AppError,
   assertCapability,
@@ -118,7 +117,7 @@ export class Moves {
    * be used until the move is settled.
    */
   async recover(): Promise<void> {
-    const { promise: recovered, resolve: proceed } = pDefer<undefined>();
+    const { promise: recovered, resolve: proceed } = Promise.withResolvers<undefined>();
     const settling: Promise<unknown>[] = [];
     await this.#deps.sandboxes.recover(async () => {
       for await (const row of readRows(this.#deps.catalog)) {
@@ -126,7 +125,7 @@ export class Moves {
         settling.push(isSource ? this.#depart(row, recovered) : this.#arrive(row, recovered));
       }
     });
-    proceed();
+    proceed(undefined);
     for (const work of settling) this.#background(work);
     this.#isStarted = true;
   }

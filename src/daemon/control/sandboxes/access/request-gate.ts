@@ -2,7 +2,6 @@
  * Holds back the requests for a sandbox while it changes its node, and remembers where it has gone.
  * Other nodes may send its requests here for some time afterwards.
  */
-import pDefer from "p-defer";
 import { AppError, parseReference, type Clock, withTimeLimit } from "../../../../domain/index.ts";
 
 /** A request of this age counts as a stream. A move does not wait for streams to end. */
@@ -59,7 +58,7 @@ export class RequestGate {
 
   /** @param keys the sandbox's id and names */
   close(keys: readonly string[]): ClosedGate {
-    const { promise: opened, resolve } = pDefer<undefined>();
+    const { promise: opened, resolve } = Promise.withResolvers<undefined>();
     for (const key of keys) this.#closed.set(key, opened);
     return {
       drain: () => this.#drain(keys),
@@ -69,7 +68,7 @@ export class RequestGate {
           this.#closed.delete(key);
           if (movedTo !== undefined) this.#remember(key, movedTo);
         }
-        resolve();
+        resolve(undefined);
       },
     };
   }
