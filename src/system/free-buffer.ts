@@ -6,8 +6,6 @@
 /** Up to this size, a buffer may still belong to Node.js: to its pool, to zlib or to HTTP/2. */
 const SMALL_BYTES = 16_384;
 
-let closedPort: InstanceType<typeof MessageChannel>["port1"] | undefined;
-
 /** Whether these bytes are all of their `ArrayBuffer`, and so keep no other bytes in memory. */
 export const isWholeBuffer = (bytes: Uint8Array): boolean =>
   bytes.byteLength === bytes.buffer.byteLength;
@@ -18,10 +16,5 @@ export const isWholeBuffer = (bytes: Uint8Array): boolean =>
  */
 export function freeBuffer(bytes: Uint8Array): void {
   if (bytes.byteLength <= SMALL_BYTES || !isWholeBuffer(bytes)) return;
-  if (closedPort === undefined) {
-    closedPort = new MessageChannel().port1;
-    closedPort.close();
-  }
-  // Node.js 20 lacks `ArrayBuffer.transfer`. A closed port takes the memory, and drops the message.
-  closedPort.postMessage(undefined, [bytes.buffer as ArrayBuffer]);
+  (bytes.buffer as ArrayBuffer).transfer(0);
 }
