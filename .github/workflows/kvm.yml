@@ -20,8 +20,8 @@ defaults:
     shell: bash
 
 env:
-  # The oldest supported version, with which all tests have run under emulation.
-  NODE_VERSION: "20"
+  # The oldest supported major version.
+  NODE_VERSION: "26"
 
 jobs:
   plan:

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Process 1 of the emulated host (see kvm.mjs): does what a distribution's boot does, then runs the
 # part, by default as a user without privileges, with Ubuntu's restriction of ptrace.
-export PATH=/usr/sbin:/usr/bin:/sbin:/bin
+export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev 2>/dev/null

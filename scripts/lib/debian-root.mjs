@@ -1,9 +1,19 @@
 // A root of another Debian release, in which commands run with their own mounts.
 import { execFileSync, spawnSync } from "node:child_process";
-import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import {
+  copyFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { dirname, join } from "node:path";
 import { listProjectFiles } from "./project-files.mjs";
+import { findPrograms } from "./tools.mjs";
 
+const ROOT_NODE = "/usr/local/bin/node";
 const MIRROR = "http://deb.debian.org/debian";
 const CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt";
 /** Its mounts end with the command. */
@@ -43,13 +53,33 @@ export function openRoot(dir, suite) {
   const must = (command) => {
     if (run(command).status !== 0) throw new Error(`failed in ${dir}: ${command}`);
   };
+  /** Installs packages, optionally those of another suite. */
+  const install = (packages, from) => {
+    const target = from === undefined ? "" : `-t ${from}`;
+    must("apt-get update -qq");
+    must(`apt-get install -y -qq --no-install-recommends ${target} ${packages.join(" ")}`);
+  };
   return {
     run,
-    /** Installs packages, optionally those of another suite. */
-    install(packages, from) {
-      const target = from === undefined ? "" : `-t ${from}`;
-      must("apt-get update -qq");
-      must(`apt-get install -y -qq --no-install-recommends ${target} ${packages.join(" ")}`);
+    install,
+    /**
+     * Copies this host's Node.js and npm to /usr/local, because Debian's are too old. That Node.js
+     * must need no more libraries than a build from nodejs.org.
+     */
+    installNode() {
+      if (run("dpkg -s libatomic1 >/dev/null 2>&1").status !== 0) install(["libatomic1"]);
+      const npm = join(dir, "usr/local/lib/node_modules/npm");
+      // A process of another test may be running the old copy.
+      for (const path of [npm, join(dir, ROOT_NODE)])
+        rmSync(path, { recursive: true, force: true });
+      copyFileSync(process.execPath, join(dir, ROOT_NODE));
+      cpSync(join(realpathSync(findPrograms("npm")[0]), "../.."), npm, {
+        recursive: true,
+        verbatimSymlinks: true,
+      });
+      must(
+        "ln -sf ../lib/node_modules/npm/bin/npm-cli.js /usr/local/bin/npm && npm --version >/dev/null",
+      );
     },
     /** Copies a clone's tracked and new files, as a fresh clone would have them. */
     copy(from, to) {

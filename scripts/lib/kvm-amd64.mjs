@@ -8,12 +8,13 @@ import { cache, install, run, source, writeDisk } from "./kvm-disk.mjs";
 
 const dir = join(cache, "kvm");
 const PACKAGES =
-  "nodejs qemu-system-x86 e2fsprogs busybox-static kmod linux-image-cloud-amd64 initramfs-tools " +
+  "qemu-system-x86 e2fsprogs busybox-static kmod linux-image-cloud-amd64 initramfs-tools " +
   "systemd dbus";
 
 async function makeDisk(work, withContainer) {
   const root = openRoot(dir, "trixie");
   root.install(PACKAGES.split(" "));
+  root.installNode();
   if (withContainer) root.install(["docker.io", "docker-cli", "docker-compose"]);
   root.run("id fleet >/dev/null 2>&1 || useradd --create-home fleet");
   install(join(dir, "opt/templatecenter"), work);

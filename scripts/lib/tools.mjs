@@ -61,7 +61,7 @@ export const CURRENT_DOCKER = describeConda("docker-clients", [
 export const ACTIONLINT = describeConda("actionlint", ["actionlint=1.7.12", "shellcheck=0.11.0"]);
 export const BUILDX = describeConda("docker-buildx", ["docker-buildx=0.34.1"]);
 export const CURRENT_RUNC = describeConda("runc", ["runc=1.4.1"]);
-export const CONTAINER_NODE = describeConda("container-node", ["nodejs=24.16.0"]);
+export const CONTAINER_NODE = describeConda("container-node", ["nodejs=26.10.0"]);
 export const SEAWEEDFS = describeConda("seaweedfs", ["seaweedfs=4.18"]);
 export const TRAEFIK = describeConda("traefik", ["traefik=3.7.1"]);
 export const HELM = describeConda("helm", ["kubernetes-helm=4.2.0"]);

@@ -59,7 +59,8 @@ async function updateHost(
 
 beforeAll(async () => {
   const root = openRoot(DEBIAN_13, "trixie");
-  if (!existsSync(join(DEBIAN_13, QEMU))) root.install(["nodejs", "qemu-system-x86"]);
+  if (!existsSync(join(DEBIAN_13, QEMU))) root.install(["qemu-system-x86"]);
+  root.installNode();
   dir = await mkdtemp(join(tmpdir(), "tc-host-"));
   const [a, b, c] = await startWebCluster();
   nodes = { a, b, c };

@@ -1,10 +1,10 @@
 /** The unmodified E2B SDK manages sandboxes by a node's address, and E2B's CLI by a domain. */
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { promisify } from "node:util";
 import { describe, expect, it } from "vitest";
-import { CLIENTS_DIR, CLIENTS_NODE } from "../support/npm-clients.ts";
+import { CLIENTS_DIR } from "../support/npm-clients.ts";
 import { declareSdkTests } from "./e2b-sdk-cases.ts";
 import { nodes, useE2bPair, withCliSandbox } from "./setup/e2b-pair.ts";
 import { scaled } from "../support/time-scale.ts";
@@ -19,11 +19,9 @@ it("the README's lines work as they are", async () => {
   const lines = part
     .replace(/^.*npm install e2b\n/, "")
     .replaceAll("http://127.0.0.1:7330", nodes.address.url);
-  const path = `${dirname(CLIENTS_NODE)}:${process.env["PATH"]}`;
   const { stdout } = await promisify(execFile)("sh", ["-ec", lines], {
     cwd: CLIENTS_DIR,
     timeout: scaled(60_000),
-    env: { ...process.env, PATH: path },
   });
   expect(stdout).toMatch(/^hello from sb-[0-9a-f]{24}\n/);
 });

@@ -116,7 +116,7 @@ test(
     const prefix = join(dir, "global-from-git");
     const folder = join(prefix, "lib/node_modules/templatecenter");
     for (const round of ["first", "second"]) {
-      const PATH = round === "first" ? env["PATH"] : await installNode(dir, "24.24.0", "12.2.3");
+      const PATH = round === "first" ? env["PATH"] : await installNode(dir, "26.15.1", "12.2.3");
       const url = `git+file://${repository}`;
       await run(
         "npm",

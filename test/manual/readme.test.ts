@@ -16,8 +16,8 @@ import { ROOT } from "./hosts.ts";
 import { runPage } from "./transcripts.ts";
 
 const CLONE = "/home/ann/templatecenter";
-/** Stands for `npm install e2b`. The pinned SDK needs the newer Node.js that lies beside it. */
-const LINK_SDK = `ln -s /home/sdk/node_modules && PATH=$PWD/node_modules/node-linux-${process.arch}/bin:$PATH`;
+/** Stands for `npm install e2b`. */
+const LINK_SDK = "ln -s /home/sdk/node_modules";
 
 useUserHost();
 const onHost = (path: string) => `/proc/${hostPid}/root${path}`;

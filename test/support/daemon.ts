@@ -178,7 +178,7 @@ export class TestDaemon {
     const args = ["daemon", "--data-dir", seenAt, "--listen", "127.0.0.1:0"];
     const own = [
       ...(this.#around.wrapper ?? []),
-      "/usr" in this.mounts ? "/usr/bin/node" : process.execPath,
+      "/usr" in this.mounts ? "/usr/local/bin/node" : process.execPath,
       this.#main,
       ...args,
       ...this.#flags,

@@ -1,7 +1,7 @@
 /** Runs the unmodified E2B CLI. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
-import { CLIENTS_DIR, CLIENTS_NODE, COMPILE_CACHE } from "./npm-clients.ts";
+import { CLIENTS_DIR, COMPILE_CACHE } from "./npm-clients.ts";
 import { scaled } from "./time-scale.ts";
 
 export function e2bCli(
@@ -20,7 +20,7 @@ export function e2bCli(
   };
   return new Promise((resolve) => {
     const child = execFile(
-      CLIENTS_NODE,
+      process.execPath,
       [main, ...args],
       { env: own, timeout: scaled(120_000) },
       (error, stdout, stderr) => {

@@ -1,14 +1,10 @@
-/**
- * Runs scripts with the unmodified clients of test/clients, on the newer Node.js that they need.
- * The need `npm-clients` installs both.
- */
+/** Runs scripts with the unmodified clients of test/clients, which the need `npm-clients` installs. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { findNpmClients } from "../../scripts/lib/tools.mjs";
 import { scaled } from "./time-scale.ts";
 
 export const CLIENTS_DIR = findNpmClients(join(import.meta.dirname, "../.."));
-export const CLIENTS_NODE = join(CLIENTS_DIR, `node_modules/node-linux-${process.arch}/bin/node`);
 
 /** Tests start the clients dozens of times, and compiling them takes much of each start. */
 export const COMPILE_CACHE = { NODE_COMPILE_CACHE: join(CLIENTS_DIR, "compiled") };
@@ -37,7 +33,7 @@ export function runSdk(
       maxBuffer: 64 * 1_048_576,
     };
     const args = ["--input-type=module", "--eval", script];
-    execFile(CLIENTS_NODE, args, options, (error, stdout, stderr) => {
+    execFile(process.execPath, args, options, (error, stdout, stderr) => {
       resolve({ code: error === null ? 0 : (error.code ?? error.signal ?? -1), stdout, stderr });
     });
   });
