@@ -1,7 +1,7 @@
 # The daemon with QEMU and the guest's files, for the architecture of the base image.
 # The context is the root of the repository: docker build -f container/Dockerfile .
-# BASE is a Debian image with Node.js and npm on the PATH.
-ARG BASE=docker.io/library/node:24-trixie-slim
+# BASE is a Debian image with Node.js 26 or newer and npm on the PATH.
+ARG BASE=docker.io/library/node:26-trixie-slim
 
 FROM $BASE AS package
 COPY . /source

@@ -64,7 +64,7 @@ write_files:
       esac
       apt-get -o Acquire::Retries=5 update
       # The image's own updates may hold the lock at the first boot.
-      # Node.js 25 and newer need libatomic1.
+      # Node.js needs libatomic1.
       apt-get -o Acquire::Retries=5 -o DPkg::Lock::Timeout=600 install -y --no-install-recommends \
         busybox-static ca-certificates curl libatomic1 xz-utils "$qemu"
 

@@ -166,7 +166,7 @@ async function bundleMain(folder) {
   const loader = await bundleEntry(MAIN_LOADER, "daemon/main.js", folder, {
     // A Node.js that is too old must parse the whole file to reach the check.
     transform: { define: { MAIN_CHUNK }, target: "es2019" },
-    intro: `(${checkNodeVersion})(false);`,
+    intro: `(${checkNodeVersion})();`,
   });
   return [...output, ...loader];
 }

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { OLDEST_NODE } from "../../scripts/lib/node-releases.mjs";
 import { listProjectFiles } from "../../scripts/lib/project-files.mjs";
 import { installNode } from "../support/node-releases.ts";
 import { npmEnvironment } from "../support/npm.ts";
@@ -18,6 +19,8 @@ const { scripts, version } = JSON.parse(readFileSync(join(source, "package.json"
 };
 const SETUP = "node scripts/run.cjs setup";
 const COMMAND = "bin/templatecenter --version";
+/** An npm that is about as old as `OLDEST_NODE`. */
+const OLDEST_NPM = "11.12.1";
 const timeout = scaled(300_000);
 
 const run = (line: string, env: Record<string, string> = {}) =>
@@ -31,24 +34,26 @@ async function expectSuccess(line: string, env?: Record<string, string>) {
 
 async function expectRefusal(line: string, PATH: string): Promise<void> {
   const { exitCode, stderr } = await run(line, { PATH });
-  expect(stderr, line).toMatch(/^error: .*22\.12.*20\.19.* is [\d.]+\nhint: .*nodejs\.org\S*$/);
+  expect(stderr, line).toMatch(
+    /^error: .*Node\.js 26 or newer; .* is [\d.]+\nhint: .*nodejs\.org\S*$/,
+  );
   expect(exitCode, line).toBe(1);
 }
 
 beforeAll(async () => {
   for (const path of listProjectFiles(source).filter((one) => !one.startsWith("test/")))
     cpSync(join(source, path), join(cwd, path));
-  const PATH = await installNode(dir, "22.12.0", "10.9.0");
+  const PATH = await installNode(dir, OLDEST_NODE, OLDEST_NPM);
   await expectSuccess(SETUP, { PATH, NODE_ENV: "production", npm_config_engine_strict: "true" });
 }, timeout);
 afterAll(() => rmSync(dir, { recursive: true }));
 
-test("a clone that 22.12 has set up for production works, and is not set up again", async () => {
+test("a clone that was set up for production works, and is not set up again", async () => {
   expect((await run(COMMAND)).stdout).toBe(version);
   expect((await expectSuccess(SETUP)).stderr).toBe("");
 });
 
-test.each(["12.22.12", "18.19.1", "20.18.3"])(
+test.each(["12.22.12", "20.20.2", "25.9.0"])(
   "every entry point tells Node.js %s what is needed",
   { timeout },
   async (release) => {
@@ -58,18 +63,15 @@ test.each(["12.22.12", "18.19.1", "20.18.3"])(
   },
 );
 
-test("22.11 cannot build, and gets a warning from a built package", { timeout }, async () => {
-  const PATH = await installNode(dir, "22.11.0");
-  await expectRefusal(SETUP, PATH);
-  const { stdout } = await run("bin/templatecenter --data-dir missing doctor", { PATH });
-  expect(stdout).toMatch(/warn +Node\.js +22\.11\.0/);
-});
-
-test("20.19.0 builds the clone, and every locked package supports it", { timeout }, async () => {
-  const PATH = await installNode(dir, "20.19.0", "10.9.0");
-  const strict = "npm ci --dry-run --ignore-scripts --engine-strict";
-  await expectSuccess(`${strict} && npm run build && ${COMMAND}`, { PATH });
-});
+test(
+  "the oldest Node.js builds the clone, and suits every locked package",
+  { timeout },
+  async () => {
+    const PATH = await installNode(dir, OLDEST_NODE, OLDEST_NPM);
+    const strict = "npm ci --dry-run --ignore-scripts --engine-strict";
+    await expectSuccess(`${strict} && npm run build && ${COMMAND}`, { PATH });
+  },
+);
 
 test.each([
   ["dev", "rolldown"],

@@ -93,7 +93,8 @@ export async function collectFindings(
   url?: string,
   needsDaemon = true,
 ): Promise<Finding[]> {
-  const findings = [runtimeFinding()];
+  // The executable has already refused a Node.js that is too old.
+  const findings: Finding[] = [{ check: "Node.js", detail: process.versions.node, result: "ok" }];
   try {
     await context.withClient(command, async (client) => {
       const { items } = await client.call("GET /v1/doctor", { query: { url } });
@@ -114,15 +115,4 @@ export function findingsText(findings: readonly Finding[]): string {
   const indent = " ".repeat(head.indexOf("CHECK"));
   const fixes = findings.map(({ fix }) => (fix === undefined ? [] : [`${indent}fix: ${fix}`]));
   return `${[head, ...texts.flatMap((text, row) => [text, ...(fixes[row] ?? [])])].join("\n")}\n`;
-}
-
-function runtimeFinding(): Finding {
-  const [major = 0, minor = 0] = process.versions.node.split(".").map(Number);
-  const found = { check: "Node.js", detail: process.versions.node };
-  // The executable has already refused the versions before 20.19.
-  const isSupported = major !== 21 && (major !== 22 || minor >= 12);
-  if (isSupported) return { ...found, result: "ok" };
-  const fix =
-    "21 to 22.11 are not supported: get a supported version from https://nodejs.org/en/download";
-  return { ...found, result: "warn", fix };
 }
