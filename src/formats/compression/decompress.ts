@@ -1,8 +1,7 @@
 /**
  * Decompresses layers and image archives as a stream. gzip runs in zlib's thread pool, in parallel
  * with reading the previous piece. zstd uses the reference decoder in WebAssembly on the calling
- * thread, on every Node.js version, because the built-in one of newer versions stops after the
- * first of several frames. Programs of the host decode xz and bzip2.
+ * thread (`zstd-wasm.ts` says why). Programs of the host decode xz and bzip2.
  */
 import { pipeline, type Transform } from "node:stream";
 import { setImmediate as nextTurn } from "node:timers/promises";

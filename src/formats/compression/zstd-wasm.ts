@@ -1,6 +1,10 @@
 /**
  * Decodes zstd as a stream. It calls the decoder's functions itself, because the generator of
  * `zstddec` never frees the memory of a stream that is damaged or not read to its end.
+ *
+ * The decoder of node:zlib cannot take its place. It cuts its output at other places, which changes
+ * the digest of an image with large files (see `pieces.ts`). It also accepts garbage after a frame,
+ * and data that ends within the next frame's magic number.
  */
 import { loadZstd, type ZstdFunctions } from "./zstd-library.ts";
 import { imageError } from "../image-error.ts";

@@ -5,13 +5,13 @@
  */
 import { readFile, readdir, stat } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { gunzipSync } from "node:zlib";
+import { gunzipSync, zstdDecompressSync } from "node:zlib";
 import { execa } from "execa";
 import { errorText } from "../../domain/index.ts";
 import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
 import { GUEST_MODULES } from "./guest-init.ts";
 import { collectInLoadOrder, collectOptionalModules, type KernelModule } from "./guest-modules.ts";
-import { decodeZstd, readKernelHeader, unpackImage, type KernelHeader } from "./kernel-image.ts";
+import { readKernelHeader, unpackImage, type KernelHeader } from "./kernel-image.ts";
 
 export interface Kernel extends KernelHeader {
   readonly image: Buffer;
@@ -126,7 +126,7 @@ async function readModule(path: string, busybox: string): Promise<Buffer> {
     case ".gz":
       return gunzipSync(bytes);
     case ".zst":
-      return decodeZstd(bytes);
+      return zstdDecompressSync(bytes);
     case ".xz":
       return decodeXz(bytes, busybox);
     default:

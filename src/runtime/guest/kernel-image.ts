@@ -1,6 +1,5 @@
 /** Unpacks a kernel's image, and reads what its header says. */
-import { gunzipSync } from "node:zlib";
-import { loadZstd } from "../../formats/compression/zstd-library.ts";
+import { gunzipSync, zstdDecompressSync } from "node:zlib";
 
 export interface KernelHeader {
   readonly release: string;
@@ -68,10 +67,7 @@ export async function unpackImage(file: Buffer): Promise<Buffer> {
   if (section !== undefined) return unpackImage(section);
   if (file.toString("latin1", 4, 8) !== "zimg") return file;
   const packed = cutPart(file, file.readUInt32LE(8), file.readUInt32LE(12));
-  return file.toString("latin1", 24, 28) === "zstd" ? decodeZstd(packed) : unpackImage(packed);
-}
-
-export async function decodeZstd(bytes: Buffer): Promise<Buffer> {
-  const { decoder } = await loadZstd();
-  return Buffer.concat([...decoder.decodeStreaming([bytes])].map((piece) => Buffer.from(piece)));
+  return file.toString("latin1", 24, 28) === "zstd"
+    ? zstdDecompressSync(packed)
+    : unpackImage(packed);
 }

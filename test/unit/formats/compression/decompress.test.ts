@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { gzipSync } from "node:zlib";
+import { gzipSync, zstdCompressSync } from "node:zlib";
 import { describe, expect, it, vi } from "vitest";
 import type { TestLayer } from "../../../support/layers.ts";
 import { applyLayers, captureError, sha256 } from "../../../support/layers.ts";
@@ -73,6 +73,12 @@ describe("decompressing zstd layers", () => {
     }
   });
 
+  it("counts its pieces from the start of each frame, as the digests of images require", async () => {
+    const frames = [70_000, 300_000].map((bytes) => zstdCompressSync(Buffer.alloc(bytes)));
+    const pieces = await Array.fromAsync(decompress(splitPieces(Buffer.concat(frames))));
+    expect(pieces.map(({ length }) => length)).toEqual([70_000, 131_072, 131_072, 37_856]);
+  });
+
   it("reads the highest compression level with the longest window", async () => {
     const big = new TarBuilder().file("big", Buffer.alloc(20_000_000, "pattern")).build();
     const blob = zstd(big, "--ultra", "-20");
@@ -85,6 +91,7 @@ describe("decompressing zstd layers", () => {
   it.each<[string, TestLayer]>([
     ["truncated_zstd", { blob: packed.subarray(0, packed.length - 5) }],
     ["truncated_zstd", { blob: packed.subarray(0, 1000) }],
+    ["truncated_zstd", { blob: Buffer.concat([packed, packed.subarray(0, 2)]) }],
     ["bad_zstd", { blob: damaged }],
     ["bad_zstd", { blob: Buffer.concat([packed, Buffer.from("garbage after it")]) }],
   ])("refuses with %s", async (reason, input) => {
