@@ -1,7 +1,7 @@
 /**
  * Compiles entry points of src/ with everything that they import. Few files load faster than many:
  * loading the daemon's 1,260 modules one by one costs a second of processor time at each start.
- * The output is CommonJS, because Node.js 20 can use V8's code cache only for scripts.
+ * The output is CommonJS, because `cli/code-cache` runs the files as scripts of node:vm.
  */
 import { writeFile } from "node:fs/promises";
 import { join, posix } from "node:path";

@@ -1,5 +1,5 @@
 /**
- * Opens every TCP connection to another host. Node.js gives each address of a name 250 ms and then
+ * Opens every TCP connection to another host. Node.js gives each address of a name 500 ms and then
  * abandons it, so it misses a distant server whose other addresses cannot be reached. Here attempts
  * overlap, and the first connection wins (RFC 8305). No default of the process is changed.
  */

@@ -2,6 +2,7 @@
  * Loads the CommonJS files of one folder with V8's code cache. Without it, compiling takes most of
  * a command's time. Each cache lies beside its file, so only those who may change the code can
  * change the cache. Where the folder is read-only, the files are compiled at every start.
+ * `module.enableCompileCache` saves only about half as much time.
  */
 import {
   accessSync,

@@ -1,6 +1,7 @@
 /**
- * Reads the rows of one table from an SQLite database (https://sqlite.org/fileformat.html), because
- * Node.js 20 has no module for it. Indexes, encodings and changes are left out.
+ * Reads the rows of one table from an SQLite database (https://sqlite.org/fileformat.html).
+ * Indexes, encodings and changes are left out. The databases of images are untrusted: node:sqlite
+ * would parse their schema's SQL in native code, in a call that nothing can limit or interrupt.
  */
 const MAGIC = "SQLite format 3\0";
 const LEAF = 13;

@@ -40,7 +40,10 @@ export function readQuotaCores(folders: readonly string[]): number {
 
 let cores: number | undefined;
 
-/** The cores that this process may use, as of the first call. Node.js 20 ignores cgroups. */
+/**
+ * The cores that this process may use, as of the first call. Of several cgroups with a quota,
+ * Node.js heeds the outermost instead of the lowest. It rounds that quota down.
+ */
 export const usableCores = (): number =>
   (cores ??= Math.min(availableParallelism(), readQuotaCores(listGroupFolders())));
 

@@ -61,8 +61,8 @@ function replay(c: AppContext, value: unknown): void {
 }
 
 /**
- * Reads the response, and replaces it by an unread one. A clone is no alternative: Node.js 20.19
- * cancels the original's body when it collects the clone.
+ * Reads the response, and replaces it by an unread one. A clone would turn the body into a stream,
+ * which the server cannot write at once.
  */
 async function captureResponse(c: AppContext): Promise<StoredResponse> {
   const { status, headers } = c.res;

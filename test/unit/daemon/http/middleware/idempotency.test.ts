@@ -2,7 +2,6 @@ import { expect, test } from "vitest";
 import { collectGarbage } from "../../../../support/collect-garbage.ts";
 import { httpFixture } from "../../../../support/http-app.ts";
 
-// Node.js 20.19 cancels a response's body when it collects a clone of that response.
 test("a response that was stored for its key keeps its body through a garbage collection", async () => {
   const { app } = httpFixture();
   const post = async () =>
