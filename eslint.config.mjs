@@ -7,31 +7,10 @@ const impure = [
   { object: "Math", property: "random", message: "take a Random" },
 ];
 
-const NO_CLONES =
-  "clone no Response or Request: Node.js 20.19 cancels the original's body when it collects the clone";
-/** The parts of Hono that clone requests or responses. */
-const cloningImports = [
-  ...["cache", "etag", "method-override", "pretty-json"].map((name) => ({ name: `hono/${name}` })),
-  { name: "hono/request", importNames: ["cloneRawRequest"] },
-  // Routes of this package clone a request to find out whether it has a body.
-  { name: "@hono/zod-openapi", importNames: ["createRoute"] },
-].map((path) => ({ ...path, message: NO_CLONES }));
-
 const mistakes = [
   {
     selector: "ObjectExpression > SpreadElement > ObjectExpression",
     message: "write the properties out: a spread literal escapes the excess property check",
-  },
-  {
-    // Zod's schemas have a method of the same name.
-    selector:
-      "CallExpression[arguments.length=0][callee.property.name='clone'][callee.object.name!='schema']",
-    message: NO_CLONES,
-  },
-  {
-    selector:
-      "CallExpression[callee.property.name='any'] CallExpression[callee.object.name='AbortSignal'][callee.property.name='timeout']",
-    message: "use withTimeLimit: Node.js 20 collects this signal, which then never aborts",
   },
 ];
 
@@ -110,7 +89,6 @@ export default tseslint.config(
       "@typescript-eslint/no-unsafe-class-instance-assignment": "off",
       "@typescript-eslint/no-unused-vars": ["error", { ignoreRestSiblings: true }],
       "no-restricted-syntax": ["error", ...mistakes],
-      "no-restricted-imports": ["error", { paths: cloningImports }],
     },
   },
   // Scripts run as they are, before anything is compiled.
