@@ -102,18 +102,9 @@ export async function dropFolder(path: string): Promise<void> {
   if (found?.isDirectory() === true) await rm(path, { recursive: true });
 }
 
-/**
- * Creates a folder and its parents, unless they exist. The recursive `mkdir` of Node.js reports a
- * full or read-only disk as ENOENT, so the real error is found by creating one folder at a time.
- */
+/** Creates a folder and its parents, unless they exist. */
 export async function makeFolders(path: string, mode = 0o777): Promise<void> {
-  try {
-    await mkdir(path, { recursive: true, mode });
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ENOENT" || dirname(path) === path) throw error;
-    await makeFolders(dirname(path), mode);
-    await mkdir(path, { mode });
-  }
+  await mkdir(path, { recursive: true, mode });
 }
 
 /** A write to a nearly full disk may store only a part, and report no error. */
