@@ -16,7 +16,7 @@ import { plain } from "../client/api/plain-text.ts";
 import { realClock } from "../system/clock.ts";
 import { realRandom } from "../system/random.ts";
 
-// A piece of work has one signal and as many waits as it has requests under way.
+// A shared emitter may have a listener for each request under way.
 setMaxListeners(1_000);
 
 const manifest = JSON.parse(

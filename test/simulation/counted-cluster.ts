@@ -1,5 +1,4 @@
 /** Whole daemons without faults, on a network that counts their messages. */
-import { setMaxListeners } from "node:events";
 import type { RunSandboxRequest } from "../../src/domain/index.ts";
 import type { Transport } from "../../src/gossip/index.ts";
 import { DaemonNode, type DaemonIncarnation } from "./daemon/daemon-node.ts";
@@ -26,8 +25,6 @@ class CountingNetwork extends Network {
       subscribe: (topic, handler) =>
         transport.subscribe(topic, (from, body) => handler(from, count(topic, body))),
       request: async (to, protocol, body, options) => {
-        // As in the real transport, requests to all members may share a signal.
-        if (options.signal !== undefined) setMaxListeners(0, options.signal);
         return count(
           protocol,
           await transport.request(to, protocol, count(protocol, body), options),

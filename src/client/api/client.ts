@@ -2,7 +2,6 @@
  * The HTTP client of the commands. It talks to the daemon's unix socket, or to `--server URL` with
  * a token, and turns an error response back into the AppError that the daemon raised.
  */
-import { setMaxListeners } from "node:events";
 import { readFileSync } from "node:fs";
 import {
   Agent,
@@ -182,8 +181,6 @@ export function createClient(target: Target, interrupted?: AbortSignal, retry?: 
   };
   const repeat = async <T>(path: string, call: Call, read: Read<T>): Promise<T> => {
     const [closed, signal] = [closing.signal, call.signal ?? interrupted];
-    // Hundreds of simultaneous requests may share a signal. In Node.js 20, a limit of 0 breaks undici.
-    setMaxListeners(Infinity, closed, signal ?? closed);
     const attempts = new Attempts(path, call);
     for (let waitedMs = 0; ;) {
       let response: IncomingMessage | undefined;

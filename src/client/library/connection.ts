@@ -46,17 +46,10 @@ export async function repeatOnOverload<T>(
   }
 }
 
-/** Many calls may share a program's signal, and Node.js warns from the eleventh listener on. */
-const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();
-
 /** @returns a function that removes the listener */
 export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void {
-  if (signal === undefined) return () => undefined;
-  const listeners = abortListeners.get(signal) ?? new Set();
-  if (!abortListeners.has(signal))
-    signal.addEventListener("abort", () => listeners.forEach((listener) => listener()));
-  abortListeners.set(signal, listeners.add(listener));
-  return () => void listeners.delete(listener);
+  signal?.addEventListener("abort", listener);
+  return () => signal?.removeEventListener("abort", listener);
 }
 
 /** @throws AppError daemon_unreachable if the response breaks off */

@@ -1,6 +1,5 @@
 /** Serves the folders of `mcp -v` to each sandbox that was started with them. */
 import { createHash } from "node:crypto";
-import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { AppError, type SandboxInfo, backoffMs } from "../../domain/index.ts";
 import { type Client, readBytes } from "../api/client.ts";
@@ -124,7 +123,6 @@ export class SharedFolders {
     const lock = await claimFolders(sandbox, () => connected.size === this.#folders.length);
     if (lock === undefined) return undefined;
     const stop = new AbortController();
-    setMaxListeners(0, stop.signal);
     const service: Service = { stop, connected, ended: Promise.resolve(), isMounted: false };
     const link = {
       io: this.#io,

@@ -1,5 +1,4 @@
 /** Opens the S3 bucket for the swarm, which reads from it before the rest of the daemon exists. */
-import { setMaxListeners } from "node:events";
 import { AppError, type Log } from "../../domain/index.ts";
 import { zlibCompressor as compress } from "../../gossip/index.ts";
 import { BucketFiles } from "../control/bucket/bucket-files.ts";
@@ -26,7 +25,6 @@ export function openBucket(deps: DaemonDeps, opened: (() => Promise<void>)[]): O
   const log = deps.log.child({ module: "bucket" });
   const closing = new AbortController();
   const { signal } = closing;
-  setMaxListeners(0, signal);
   const close = () => closing.abort(new AppError("daemon_draining", "the daemon is stopping"));
   opened.push(async () => close());
   const openStore = createBucketClient({

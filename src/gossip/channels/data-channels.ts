@@ -3,7 +3,6 @@
  * thread of their own (thread.ts). This file decides which peers may open one, and what is sent on
  * it.
  */
-import { setMaxListeners } from "node:events";
 import {
   AppError,
   errorText,
@@ -226,8 +225,6 @@ class ThreadDataChannels implements DataChannels {
     { requested, timeoutMs, signal }: Parameters<DataChannel["fetch"]>[2],
   ): Promise<Fetched> {
     signal.throwIfAborted();
-    // Each request of a fetch adds a listener, and there may be many at once.
-    setMaxListeners(0, signal);
     const toError = () => {
       // Closes the data channel, because anything that still arrives on it is too late.
       this.#thread?.remote.closeChannel.notify(channel);

@@ -3,7 +3,6 @@
  * a kind and a number, so many requests can be in progress. A stream carries requests from the side
  * that opened it, and the responses to them.
  */
-import { setMaxListeners } from "node:events";
 import type { Stream, StreamMessageEvent } from "@libp2p/interface";
 import { AppError, type Clock } from "../../domain/index.ts";
 import { FrameSplitter } from "../../system/frame-splitter.ts";
@@ -195,11 +194,7 @@ export class Caller {
         finish(() => reject(unreachable(this.#peer, `did not respond within ${timeoutMs} ms`))),
       );
       if (signal?.aborted === true) return onAbort();
-      if (signal !== undefined) {
-        // One piece of work may have any number of requests in progress.
-        setMaxListeners(0, signal);
-        signal.addEventListener("abort", onAbort);
-      }
+      signal?.addEventListener("abort", onAbort);
       this.#waiting.set(number, {
         resolve: (response) => finish(() => resolve(response)),
         reject: (error) => finish(() => reject(asError(error))),

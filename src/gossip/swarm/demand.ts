@@ -3,7 +3,6 @@
  * requested at once from a complete holder, without have-maps; from the next holder as well if that
  * is slow; and again until they arrive.
  */
-import { setMaxListeners } from "node:events";
 import {
   AppError,
   REQUEST_CHUNKS_MAX,
@@ -77,7 +76,6 @@ export class DemandFetcher implements ChunkFetcher {
   constructor(image: PreparedImage, deps: DemandDeps) {
     this.#image = image;
     this.#deps = deps;
-    setMaxListeners(0, this.#closed.signal);
     this.#requester = createRequester(deps.transport, this.#closed.signal);
     this.#writer = deps.cache.openWriter(image.digest);
     this.#openSink();

@@ -3,7 +3,7 @@
  * that another daemon has left, replaces it when it dies or hangs, and fetches what it lacks.
  */
 import { spawn } from "node:child_process";
-import { once, setMaxListeners } from "node:events";
+import { once } from "node:events";
 import { closeSync, open as openFile } from "node:fs";
 import { open, readFile, readdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
@@ -363,7 +363,6 @@ export class DiskServer {
     const wanted = this.#needs.get(digest) ?? new AbortController();
     this.#needs.set(digest, wanted);
     const { signal } = wanted;
-    setMaxListeners(0, signal);
     try {
       await this.source.supply(digest, indexes, { signal, damaged });
     } catch (error) {

@@ -10,7 +10,7 @@ import { listExtents } from "../../system/files/file-extents.ts";
 import { delegateSpawnerStart } from "./process/spawner.ts";
 import { serveWorker, type QemuWorkerSetup } from "./worker.ts";
 
-// The driver's signal has a listener for each operation under way.
+// A shared emitter may have a listener for each operation under way.
 setMaxListeners(1_000);
 
 const { port, setup } = workerData as { port: MessagePort; setup: QemuWorkerSetup };

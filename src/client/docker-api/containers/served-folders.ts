@@ -1,5 +1,4 @@
 /** Serves the binds of the containers that were created here. */
-import { setMaxListeners } from "node:events";
 import { serveFolder, warnUnserved } from "../../folders/folder-link.ts";
 import type { Client } from "../../api/client.ts";
 import type { CliIo } from "../../api/io.ts";
@@ -31,7 +30,6 @@ export class ServedFolders {
     )
       return;
     const ended = new AbortController();
-    setMaxListeners(0, ended.signal);
     this.#served.set(sandbox.sandbox_id, ended);
     const link = { ...this.#deps, sandbox, folders: binds, signal: ended.signal };
     for (const bind of binds) {

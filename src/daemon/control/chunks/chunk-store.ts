@@ -2,7 +2,6 @@
  * The chunk store: decides which chunks are fetched when. Those that a guest waits for come first.
  * Start lists, and the rest of images in demand, are fetched in the background.
  */
-import { setMaxListeners } from "node:events";
 import {
   AppError,
   CHUNK_SIZE_BYTES,
@@ -85,7 +84,6 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     this.dir = deps.cache.dir;
     const openFetcher = (image: PreparedImage) => deps.swarm.openFetcher(image);
     this.#open = new OpenImages({ clock: deps.clock, openFetcher });
-    setMaxListeners(0, this.#closing.signal);
     for (const digest of deps.prepared) this.#touch(digest);
   }
 

@@ -1,5 +1,4 @@
 /** Starts the sandboxes of a batch. Each is an ordinary start, with its own checks and node. */
-import { setMaxListeners } from "node:events";
 import {
   batchMember,
   isAppError,
@@ -37,7 +36,6 @@ export async function startBatch(
   context: CallContext,
   options: { readonly concurrency: number; readonly onResult: (result: BatchResult) => void },
 ): Promise<void> {
-  if (context.signal !== undefined) setMaxListeners(0, context.signal);
   const failures: unknown[] = [];
   let hasStarted = false;
   let next = 1;
