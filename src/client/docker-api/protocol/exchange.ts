@@ -87,21 +87,9 @@ export class Exchange {
     if (this.#parsed?.schema !== schema)
       this.#parsed = {
         schema,
-        value: parseFields(schema, (this.#body ??= await this.#readBody())),
+        value: parseFields(schema, (this.#body ??= (await readBytes(this.request)).toString())),
       };
     return this.#parsed.value as Body;
-  }
-
-  async #readBody(): Promise<string> {
-    let bytes = await readBytes(this.request);
-    const length = Number(this.request.headers["content-length"] ?? 0);
-    // Older versions of Node.js leave the body of an upgrade in the socket.
-    while (this.input !== undefined && bytes.length < length) {
-      const part = this.input.read(length - bytes.length) as Buffer | null;
-      if (part === null) await once(this.input, "readable", { signal: this.signal });
-      else bytes = Buffer.concat([bytes, part]);
-    }
-    return bytes.toString();
   }
 
   #writeHead(status: number, own: Record<string, string>): void {
