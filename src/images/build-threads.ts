@@ -8,7 +8,7 @@ import { imageError } from "../formats/image-error.ts";
 import { startThread, type LinkedThread } from "../system/threads/linked-thread.ts";
 import type { Role, ThreadMethods } from "./rootfs-messages.ts";
 
-/** Null if this file runs as TypeScript (under vitest), which a thread could not load. */
+/** Null if this file runs as TypeScript (under vitest), which a thread would load slowly. */
 export const THREAD_ENTRY = import.meta.url.endsWith(".js")
   ? new URL("./rootfs-thread.js", import.meta.url)
   : null;

@@ -1,6 +1,6 @@
 /**
- * Compiles sources as a daemon runs them. Thread tests need it: threads cannot load TypeScript on
- * Node 20.
+ * Compiles sources as a daemon runs them. A thread that loads the TypeScript itself needs five to
+ * ten times as long to start, which would distort the tests of its timing and memory.
  */
 import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -28,7 +28,7 @@ import { findVms } from "./process/vm-process.ts";
 import { ProjectGuests, type IsolationSettings } from "./project-guests.ts";
 import type { QemuWorkerSetup } from "./worker.ts";
 
-/** Undefined when this file runs as TypeScript (under vitest), where a thread could not load it. */
+/** Undefined when this file runs as TypeScript (under vitest), which a thread would load slowly. */
 const ENTRY = import.meta.url.endsWith(".js")
   ? new URL("./worker-thread.js", import.meta.url)
   : undefined;

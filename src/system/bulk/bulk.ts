@@ -32,8 +32,7 @@ export interface Bulk {
 
 /**
  * @param entry the thread's entry file. With null the work runs on the caller's thread. That is the
- *   default when this file runs as TypeScript (under vitest), where a thread could not load its
- *   entry
+ *   default when this file runs as TypeScript (under vitest), which a thread would load slowly
  */
 export function createBulk(
   clock: Clock,
