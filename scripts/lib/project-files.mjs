@@ -15,8 +15,8 @@ function askGit(root) {
 /** Understands the patterns that this project's .gitignore uses: names, with `*` in them. */
 function walk(root) {
   const patterns = [".git", ...readFileSync(join(root, ".gitignore"), "utf8").split("\n")]
-    .map((line) => line.replace(/\/$/, "").replaceAll(/[^\w*]/g, "\\$&"))
-    .map((name) => name.replaceAll("*", "[^/]*"));
+    .map((line) => line.replace(/\/$/, ""))
+    .map((name) => name.split("*").map(RegExp.escape).join("[^/]*"));
   const ignored = new RegExp(`(^|/)(${patterns.join("|")})$`);
   const list = (folder) =>
     readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {

@@ -57,9 +57,7 @@ export async function readSmallRange(
   what: string,
 ): Promise<Uint8Array> {
   if (range.sizeBytes > SOURCE_LIMITS.documentBytes) throw documentTooLarge(what);
-  const parts: Uint8Array[] = [];
-  for await (const bytes of readRange(handle, range)) parts.push(bytes);
-  return Buffer.concat(parts);
+  return Buffer.concat(await Array.fromAsync(readRange(handle, range)));
 }
 
 /** @throws AppError disk_space_low if the disk is full */

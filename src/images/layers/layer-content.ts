@@ -50,9 +50,7 @@ function verified({ digest, diffId, sizeBytes }: LayerFacts, source: Source): So
 }
 
 async function* readFirst(source: Source): Source {
-  const all: Buffer[] = [];
-  for await (const bytes of copies(source)) all.push(bytes);
-  yield* all;
+  yield* await Array.fromAsync(copies(source));
 }
 
 async function decoded(blob: Source, lend: Lend): Promise<Source> {

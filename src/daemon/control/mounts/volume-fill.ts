@@ -50,7 +50,7 @@ export async function fillIfEmpty(
     }
     const { node, access, isFolder } = await lookUp(ask, complete);
     if (!isFolder) return;
-    for (const entry of await listAll(ask, node))
+    for (const entry of await Array.fromAsync(listFolder(ask, node)))
       await moveUnlessTaken(ask, entry, { ...entry, parent: target });
     await setAccess(ask, target, access);
     await moveUnlessTaken(ask, complete, { parent: ROOT_NODE, name: PARTIAL });
@@ -84,26 +84,20 @@ async function isEmpty(ask: Ask, folder: bigint): Promise<boolean> {
   return true;
 }
 
-async function listAll(ask: Ask, folder: bigint) {
-  const entries = [];
-  for await (const entry of listFolder(ask, folder)) entries.push(entry);
-  return entries;
-}
-
 /**
  * Returns the archive's folder in `PARTIAL`.
  * @param skip relative paths whose content belongs to other mounts. That content stays in `PARTIAL`.
  */
 async function findUnpacked(ask: Ask, skip: readonly string[]): Promise<Place> {
   const { node: partial } = await lookUp(ask, { parent: ROOT_NODE, name: PARTIAL });
-  const [folder] = await listAll(ask, partial);
+  const [folder] = await Array.fromAsync(listFolder(ask, partial));
   if (folder?.isFolder !== true)
     throw new AppError("file_failed", "the image has no folder that could fill the volume");
   const { node } = await lookUp(ask, folder);
   let skipped = 0;
   for (const path of skip) {
     const inner = await findFolder(ask, path, node);
-    for (const entry of inner === undefined ? [] : await listAll(ask, inner))
+    for (const entry of inner === undefined ? [] : await Array.fromAsync(listFolder(ask, inner)))
       await moveUnlessTaken(ask, entry, { parent: partial, name: `${FILL_PREFIX}${skipped++}` });
   }
   return folder;
