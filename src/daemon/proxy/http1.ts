@@ -1,16 +1,17 @@
 /** Passes the HTTP/1.1 requests of one connection on, and WebSockets after their handshake. */
 import {
   Agent,
-  IncomingMessage,
   createServer,
   request,
   type ClientRequest,
+  type IncomingMessage,
   type RequestOptions,
   type ServerResponse,
 } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { KeyedLock, type UpstreamProxy } from "../../domain/index.ts";
+import { announcesBody } from "../../system/announces-body.ts";
 import { readLogin } from "../../system/outgoing/proxies.ts";
 import { LOGIN_STATUS, loginError } from "../../system/outgoing/proxy-error.ts";
 import { formatEndpoint, toLoginHeaders } from "../../system/outgoing/tunnels.ts";
@@ -37,23 +38,11 @@ const namesWebSocket = ({ headers }: IncomingMessage): boolean =>
   headers.upgrade?.toLowerCase() === "websocket";
 
 /**
- * Makes the server take each offer but a WebSocket's for an ordinary request (RFC 9110, 7.8). Other
- * protocols, such as h2c, would carry requests that no rule has seen. Node.js sets and reads this
- * property, and its version 20 has no option for the purpose.
+ * Each offer but a WebSocket's is taken for an ordinary request (RFC 9110, 7.8). Other protocols,
+ * such as h2c, would carry requests that no rule has seen.
  */
-class GuestRequest extends IncomingMessage {
-  declare private offersUpgrade: boolean | null;
-
-  get upgrade(): boolean {
-    if (this.offersUpgrade !== true) return false;
-    const { "content-length": length = "0", "transfer-encoding": coding } = this.headers;
-    return this.method === "CONNECT" || (namesWebSocket(this) && length === "0" && !coding);
-  }
-
-  set upgrade(value: boolean | null) {
-    this.offersUpgrade = value;
-  }
-}
+const shouldUpgradeCallback = (incoming: IncomingMessage): boolean =>
+  namesWebSocket(incoming) && !announcesBody(incoming);
 
 const readHeaders = ({ headersDistinct }: IncomingMessage): HeaderFields =>
   Object.fromEntries(
@@ -267,7 +256,7 @@ export function serveHttp1(
 ): void {
   const { onRequest, onUpgrade } = new Http1Relay(connection, findUpstream);
   const server = createServer(
-    { IncomingMessage: GuestRequest, maxHeaderSize: MAX_HEADER_BYTES, keepAliveTimeout: 0 },
+    { shouldUpgradeCallback, maxHeaderSize: MAX_HEADER_BYTES, keepAliveTimeout: 0 },
     onRequest,
   );
   // A client may close its side after the request, as busybox's wget does.

@@ -8,7 +8,7 @@ import type { Duplex } from "node:stream";
 
 const OFFER = new Set(["upgrade", "http2-settings", "connection"]);
 
-/** Gives the connection back to the server, with the request as it is without the offer. */
+/** Gives the connection back to the server, with the request (it has no body) minus the offer. */
 export function serveWithoutUpgrade(
   server: Server,
   { method = "GET", url = "/", httpVersion, rawHeaders }: IncomingMessage,

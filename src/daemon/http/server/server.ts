@@ -11,6 +11,7 @@ import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
 import { AppError, type Clock, type Log, withTimeLimit } from "../../../domain/index.ts";
+import { announcesBody } from "../../../system/announces-body.ts";
 import { openSocketAddress } from "../../../system/socket-address.ts";
 import {
   MAX_HEADER_BYTES,
@@ -171,6 +172,8 @@ const OPTIONS = {
   headersTimeout: HEADERS_MS,
   requestTimeout: 0,
   keepAliveTimeout: KEEP_ALIVE_MS,
+  // Node.js takes an upgrade's body from the connection, so `serveWithoutUpgrade` would lose it.
+  shouldUpgradeCallback: (request: IncomingMessage) => !announcesBody(request),
 } as const;
 
 /** Creates a server that does not listen yet. */
