@@ -179,6 +179,10 @@ async function bundleEntry(path, entryFileNames, folder, options = {}) {
     input: `src/${path}`,
     transform: { ...COMPILER.transform, ...transform },
     preserveEntrySignatures: false,
+    // On a busy machine, each build would print advice about its speed.
+    checks: { bundlerTimings: false },
+    // The group `start` below already decides which file has the modules that an entry shares.
+    experimental: { chunkOptimization: { avoidRedundantChunkLoads: false } },
     plugins: [sourceUrls, asciiPages, lazyBuiltins, compactMain],
   });
   try {

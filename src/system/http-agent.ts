@@ -2,6 +2,7 @@
 import { Agent as PlainAgent, type ClientRequestArgs } from "node:http";
 import { Agent as SecureAgent, type AgentOptions } from "node:https";
 import type { Duplex } from "node:stream";
+import { TLSSocket } from "node:tls";
 import { KEEP_ALIVE_MS, connectTcp, type Connect } from "./tcp.ts";
 
 export interface ConnectSignal {
@@ -13,6 +14,21 @@ export interface ConnectSignal {
 }
 
 type OnConnection = (error: Error | null, connection?: Duplex) => void;
+
+/**
+ * Node.js fails a request whose connection is established and has unread bytes, because it takes
+ * them for a stale response. On a new TLS connection they are the server's handshake or its session
+ * tickets. No option turns that check off, so this skips it for the connection's first request.
+ */
+export function allowHandshakeBytes(connection: Duplex | undefined): void {
+  if (!(connection instanceof TLSSocket)) return;
+  const handle = (connection as { _handle?: { hasPendingRead?: () => boolean } | null })._handle;
+  if (!handle) return;
+  handle.hasPendingRead = () => {
+    delete handle.hasPendingRead;
+    return false;
+  };
+}
 
 /** @param connectMs limits the TCP connection, without the handshake of TLS */
 export function createAgent(
@@ -47,7 +63,10 @@ export function createAgent(
   };
   return Object.assign(agent, {
     createConnection(request: ClientRequestArgs, done: OnConnection) {
-      open(request).then((connection) => done(null, connection), done);
+      open(request).then((connection) => {
+        allowHandshakeBytes(connection);
+        done(null, connection);
+      }, done);
     },
     destroy() {
       for (const stop of connecting) stop.abort(new Error("the client was closed"));

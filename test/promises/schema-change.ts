@@ -184,8 +184,11 @@ function refusedValues(had: Schema, has: Schema): string[] {
     const allowed = [undefined, had[name], ...(WIDER_PATTERNS.get(had[name]) ?? [])];
     if (!allowed.includes(has[name])) lost.push(` has another ${name} now`);
   }
+  // The release has described a tuple without its length, but has refused every other length.
+  const length = Array.isArray(had["prefixItems"]) ? had["prefixItems"].length : undefined;
+  const limits: Schema = { minItems: length, maxItems: length, ...had };
   for (const [name, sign] of LIMITS) {
-    const [then, now] = [had[name], has[name]];
+    const [then, now] = [limits[name], has[name]];
     if (typeof now !== "number") continue;
     if (typeof then !== "number" || sign * now > sign * then) lost.push(` has ${name} ${now} now`);
   }

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { lstat, rm } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
-import { connect, type Socket } from "node:net";
+import { connect } from "node:net";
 import { AppError } from "../../domain/index.ts";
 import { plain } from "../api/plain-text.ts";
 import { archiveRoutes } from "./routes/archive-routes.ts";
@@ -131,7 +131,7 @@ export async function serveEngine(
     { requestTimeout: 0, keepAliveTimeout: 0, maxHeaderSize: 1_048_576 },
     (request, response) => void handle(new Exchange(request, response)),
   );
-  server.on("upgrade", (request, socket: Socket, head) => {
+  server.on("upgrade", (request, socket, head) => {
     if (head.length > 0) socket.unshift(head);
     void handle(new Exchange(request, socket));
   });

@@ -12,6 +12,7 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { KeyedLock, type UpstreamProxy } from "../../domain/index.ts";
 import { announcesBody } from "../../system/announces-body.ts";
+import { allowHandshakeBytes } from "../../system/http-agent.ts";
 import { readLogin } from "../../system/outgoing/proxies.ts";
 import { LOGIN_STATUS, loginError } from "../../system/outgoing/proxy-error.ts";
 import { formatEndpoint, toLoginHeaders } from "../../system/outgoing/tunnels.ts";
@@ -101,7 +102,11 @@ class Http1Relay {
     const createConnection = (
       { dial }: Upstream,
       done: (error: unknown, socket?: Socket) => void,
-    ) => void dial().then((socket) => done(null, socket.resume()), done);
+    ) =>
+      void dial().then((socket) => {
+        allowHandshakeBytes(socket);
+        done(null, socket.resume());
+      }, done);
     // A request with one proxy's login must never take a connection that leads elsewhere.
     const getName = ({ forwarder }: Upstream) => forwarder?.url ?? "";
     Object.assign(this.#agent, { createConnection, getName });

@@ -77,7 +77,8 @@ describe("with a certificate", () => {
   it("HTTP/2 carries 64 KiB of headers in many fields, and names the reason above that", async () => {
     const gateway: Gateway = {
       takes: () => true,
-      upgrade: () => false,
+      takesUpgrade: () => false,
+      upgrade: () => undefined,
       serve: ({ headers }, response) =>
         void response.writeHead(200, { "set-cookie": headers.cookie?.split("; ") }).end(),
     };

@@ -1,9 +1,13 @@
 import { once } from "node:events";
 import { get } from "node:http";
+import { createServer as createSecureServer } from "node:https";
 import { createServer, type AddressInfo } from "node:net";
+import { setImmediate } from "node:timers/promises";
+import { connect as connectTls } from "node:tls";
 import { expect, onTestFinished, test } from "vitest";
 import { createAgent } from "../../../src/system/http-agent.ts";
 import { connectTcp } from "../../../src/system/tcp.ts";
+import { makePair } from "../../support/certificates.ts";
 
 const NEVER_MS = 600_000;
 const silentLookup = () => undefined;
@@ -46,4 +50,20 @@ test.each(["signal", "agent"])("a request that is connecting is ended by its %s"
   if (how === "signal") stop.abort();
   else agent.destroy();
   expect(String((await failed)[0])).toMatch(how === "signal" ? /aborted/ : /closed/);
+});
+
+test("a request succeeds while the session tickets of its new connection are unread", async () => {
+  const server = createSecureServer(makePair("localhost"), (_request, response) => response.end());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close().closeAllConnections());
+  const { port } = server.address() as AddressInfo;
+  const agent = createAgent("http:", NEVER_MS, {}, async () => {
+    const socket = connectTls({ host: "127.0.0.1", port, rejectUnauthorized: false });
+    await once(server, "secureConnection");
+    // The server has sent its tickets now, and the event loop has not polled the client's socket.
+    await setImmediate();
+    return socket;
+  });
+  const [response] = await once(get("http://name/", { agent }), "response");
+  expect(response).toMatchObject({ statusCode: 200 });
 });

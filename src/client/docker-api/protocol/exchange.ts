@@ -1,13 +1,12 @@
 /** One request of a docker client and its response, which may take over the connection. */
 import { once } from "node:events";
 import { STATUS_CODES, ServerResponse, type IncomingMessage } from "node:http";
-import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type { z } from "zod";
+import { joinStreams } from "../../../system/join-streams.ts";
 import { readBytes } from "../../api/client.ts";
 import { DockerError } from "./errors.ts";
 import { parseFields } from "./field-names.ts";
-import { joinStreams } from "../../../system/join-streams.ts";
 
 export const API_VERSION = "1.44";
 export const RAW_STREAM = "application/vnd.docker.raw-stream";
@@ -41,7 +40,7 @@ export type Query = Pick<Exchange, "text" | "flag" | "signal">;
 export class Exchange {
   readonly request: IncomingMessage;
   readonly url: URL;
-  readonly #output: ServerResponse | Socket;
+  readonly #output: ServerResponse | Duplex;
   #closing: AbortController | undefined;
   #isClosed = false;
   #body: string | undefined;
@@ -49,7 +48,7 @@ export class Exchange {
   hasResponded = false;
 
   /** @param output the socket, for a request with an Upgrade header */
-  constructor(request: IncomingMessage, output: ServerResponse | Socket) {
+  constructor(request: IncomingMessage, output: ServerResponse | Duplex) {
     this.request = request;
     this.url = new URL(`http://docker/${(request.url ?? "").replace(/^\/(v[\d.]+\/)?/, "")}`);
     this.#output = output;
@@ -69,7 +68,7 @@ export class Exchange {
   }
 
   /** What the client sends after an upgrade. */
-  get input(): Socket | undefined {
+  get input(): Duplex | undefined {
     return this.#output instanceof ServerResponse ? undefined : this.#output;
   }
 

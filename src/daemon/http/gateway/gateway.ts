@@ -41,8 +41,9 @@ export interface Gateway {
   takes(request: IncomingMessage): boolean;
   /** Serves a request that it `takes`. */
   serve(request: IncomingMessage, response: ServerResponse, peer: Peer): void;
-  /** Takes a request for another protocol. @returns false if it is not for a sandbox */
-  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, peer: Peer): boolean;
+  /** Reports whether a request's offer of another protocol is for a sandbox's port to decide. */
+  takesUpgrade(request: IncomingMessage): boolean;
+  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, peer: Peer): void;
 }
 
 /** Serves envd's protocol for this node's sandboxes, and checks the callers itself. */
@@ -254,14 +255,16 @@ export function createGateway(deps: GatewayDeps): Gateway {
         .then((to) => pass(request, response, { target: to, peer }))
         .catch((error: unknown) => fail(response, error, target));
     },
+    takesUpgrade(request) {
+      const target = parseTarget(request, ownNames);
+      return target !== undefined && target.port !== ENVD_PORT;
+    },
     upgrade(request, client, head, peer) {
       const target = parseTarget(request, ownNames);
-      // Clients that offer HTTP/2 this way are served with what they have.
-      if (target === undefined || target.port === ENVD_PORT) return false;
+      if (target === undefined) return void client.destroy();
       change(request, { client, head }, { target, peer }).catch((error: unknown) =>
         fail(closing(request, client), error, target),
       );
-      return true;
     },
   };
 }

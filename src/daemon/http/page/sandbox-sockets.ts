@@ -32,8 +32,9 @@ export type SocketPlan = Visitor & {
 export interface SandboxSockets {
   /** Returns the address of the socket, which can be opened once, and soon. */
   prepare(plan: SocketPlan): string;
-  /** Takes a request for such a socket. @returns false for any other request */
-  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): boolean;
+  /** Reports whether the request is for such a socket. */
+  takesUpgrade(request: IncomingMessage): boolean;
+  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
   close(): void;
 }
 
@@ -155,21 +156,21 @@ export function createSandboxSockets(deps: {
       clock.after(TICKET_MS, () => plans.delete(ticket));
       return PATH + ticket + (node ? `?node=${encodeURIComponent(node.nodeId)}` : "");
     },
+    takesUpgrade: ({ url = "" }) => url.startsWith(PATH),
     upgrade(request, connection, head) {
       const { url = "" } = request;
-      if (!url.startsWith(PATH)) return false;
       const [ticket = "", query] = url.slice(PATH.length).split("?", 2);
       const nodeId = new URLSearchParams(query).get("node");
       if (node !== undefined && nodeId !== null && nodeId !== node.nodeId) {
         const target = { path: PATH + encodeURIComponent(ticket), headers: request.headers };
         void forwardUpgrade(node.relay.connect(nodeId), target, { client: connection, head });
-        return true;
+        return;
       }
       const plan = plans.get(ticket);
       plans.delete(ticket);
       if (plan === undefined) {
         connection.end(NOT_FOUND);
-        return true;
+        return;
       }
       revocations.watch(plan.caller, connection);
       server.handleUpgrade(request, connection, head, (socket) => {
@@ -179,7 +180,6 @@ export function createSandboxSockets(deps: {
           socket.close();
         });
       });
-      return true;
     },
     close() {
       for (const socket of server.clients) socket.close(SERVICE_RESTART);

@@ -21,11 +21,10 @@ const NORMAL_CLOSURE = 1_000;
 const HANDSHAKE_HEADER = /^(?:sec-websocket-.*|content-length|expect)$/;
 
 export interface RouteSockets {
-  /**
-   * @param server serves the POST
-   * @returns false if the request is no handshake for such a route
-   */
-  upgrade(request: IncomingMessage, connection: Duplex, head: Buffer, server: Server): boolean;
+  /** Reports whether the request is a handshake for such a route. */
+  takesUpgrade(request: IncomingMessage): boolean;
+  /** @param server serves the POST */
+  upgrade(request: IncomingMessage, connection: Duplex, head: Buffer, server: Server): void;
   destroy(): void;
 }
 
@@ -79,13 +78,12 @@ export function createRouteSockets(findPolicy: FindPolicy, clock: Clock): RouteS
     return findPolicy("POST", pathname).upload?.interactive === true;
   };
   return {
+    takesUpgrade: isHandshake,
     upgrade(request, connection, head, server) {
-      if (!isHandshake(request)) return false;
       sockets.handleUpgrade(request, connection, head, (socket) => {
         // The client recognizes the failure by the missing end of the response.
         serve(socket, request, server, clock).catch(() => socket.terminate());
       });
-      return true;
     },
     destroy() {
       for (const socket of sockets.clients) socket.terminate();

@@ -5,6 +5,7 @@ import {
   type IncomingMessage,
   type RequestListener,
   type Server,
+  type ServerOptions,
   type ServerResponse,
 } from "node:http";
 import { connect } from "node:net";
@@ -21,7 +22,6 @@ import {
 import { problem } from "../kit/response.ts";
 import type { HttpApp } from "./app.ts";
 import type { Gateway } from "../gateway/gateway.ts";
-import { serveWithoutUpgrade } from "./plain-request.ts";
 import { createRouteSockets, type RouteSockets } from "./route-sockets.ts";
 import type { Certificate } from "../../host/tls-certificate.ts";
 import type { Bindings, ListenerKind, Peer } from "../kit/ports.ts";
@@ -172,20 +172,33 @@ const OPTIONS = {
   headersTimeout: HEADERS_MS,
   requestTimeout: 0,
   keepAliveTimeout: KEEP_ALIVE_MS,
-  // Node.js takes an upgrade's body from the connection, so `serveWithoutUpgrade` would lose it.
-  shouldUpgradeCallback: (request: IncomingMessage) => !announcesBody(request),
 } as const;
+
+/**
+ * An offer of another protocol is ignored if the request has a body, or if nothing here takes it.
+ * HTTP leaves that to the server. curl's `--http2` and some libraries offer HTTP/2 with every request.
+ */
+const toServerOptions = ({ gateway, sockets, routeSockets }: ListenerDeps): ServerOptions => ({
+  ...OPTIONS,
+  shouldUpgradeCallback: (request) =>
+    !announcesBody(request) &&
+    [gateway, sockets, routeSockets].some((taker) => taker?.takesUpgrade(request) === true),
+});
 
 /** Creates a server that does not listen yet. */
 export function createListener(deps: ListenerDeps, listener: ListenerKind): Server {
-  const options =
-    listener === "member" ? { ...OPTIONS, maxHeaderSize: MAX_MEMBER_HEADER_BYTES } : OPTIONS;
+  const options = toServerOptions(deps);
+  if (listener === "member") options.maxHeaderSize = MAX_MEMBER_HEADER_BYTES;
   const server = createServer(options, requestListener(deps, listener));
   return withUpgrades(limitHeadersBySize(server), deps, listener);
 }
 
 function createSecureListener(deps: ListenerDeps, certificate: Certificate): TlsListener {
-  const secure = createTlsListener(certificate, OPTIONS, requestListener(deps, "tcp"));
+  const secure = createTlsListener(
+    certificate,
+    toServerOptions(deps),
+    requestListener(deps, "tcp"),
+  );
   withUpgrades(limitHeadersBySize(secure.server), deps, "tcp");
   return secure;
 }
@@ -209,13 +222,12 @@ function withUpgrades(server: Server, deps: ListenerDeps, listener: ListenerKind
   // The listener's own server may expect TLS.
   const inMemory = limitHeadersBySize(createServer(OPTIONS, requestListener(deps, listener)));
   return server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
-    // The server has removed its own listener. A connection can offer an upgrade many times.
-    socket.off("error", ignore).on("error", ignore);
+    // The server has removed its own listener.
+    socket.on("error", ignore);
     withPeer(deps, listener, request, (peer) => {
-      if (gateway?.upgrade(request, socket, head, peer) === true) return;
-      if (sockets?.upgrade(request, socket, head) === true) return;
-      if (routeSockets?.upgrade(request, socket, head, inMemory) === true) return;
-      serveWithoutUpgrade(server, request, socket, head);
+      if (gateway?.takesUpgrade(request) === true) gateway.upgrade(request, socket, head, peer);
+      else if (sockets?.takesUpgrade(request) === true) sockets.upgrade(request, socket, head);
+      else routeSockets?.upgrade(request, socket, head, inMemory);
     });
   });
 }
