@@ -20,7 +20,7 @@ afterAll(() => own.remove());
 const createClient = (index: number) =>
   cubeClient((path, options) => {
     const node = own.node(index);
-    return node.fetch(node.url, path, options as object);
+    return node.fetch(node.url, path, options);
   });
 const [send, callOther] = [createClient(0), createClient(1)];
 

@@ -1,7 +1,7 @@
 /** Five real daemons: nodes that are down for a while, join late, or are drained. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster } from "../support/cluster.ts";
-import { isActive, waitFor, type Job, type Row } from "../support/daemon.ts";
+import { isActive, waitFor, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
 
 const FIVE = [0, 1, 2, 3, 4];
@@ -92,7 +92,7 @@ describe("a cluster of five", () => {
     );
     await five.makeImage("drained", 500_000);
     const job = await cluster.node(1).submit(five.request("drained"));
-    const ended: Job = await cluster.node(1).ended(job.job_id);
+    const ended = await cluster.node(1).ended(job.job_id);
     expect(isActive(ended)).toBe(false);
     expect(ended["worked_by"]).not.toBe("node-1");
     expect(await five.holders(0, job.template_id)).not.toContain("node-1");

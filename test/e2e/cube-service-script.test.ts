@@ -22,7 +22,7 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true });
 });
 
-const send = cubeClient((path, options) => daemon.fetch(daemon.url, path, options as object));
+const send = cubeClient((path, options) => daemon.fetch(daemon.url, path, options));
 /** Sends what `curl -d` does, and fails unless the outcome is 200. */
 async function callApi(request: string, body?: Row): Promise<Row> {
   const type = { "content-type": "application/x-www-form-urlencoded" };

@@ -47,7 +47,7 @@ async function send(index: number, request: string, body?: Row, more: Row = {}):
   });
   const text = await response.text();
   const parsed: unknown = text === "" ? undefined : JSON.parse(text);
-  return { status: response.status, body: parsed, headers: response.headers as unknown as Headers };
+  return { status: response.status, body: parsed, headers: response.headers };
 }
 
 async function create(index: number, more: Row = {}): Promise<Row> {

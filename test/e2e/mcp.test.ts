@@ -115,7 +115,7 @@ test("an agent starts no snapshot, commit or path of the user, unless --image na
   });
   const built = await daemon.ended(String(job["job_id"]));
   expect(built).toMatchObject({ status: "READY" });
-  const committedImage = String(built["template_id"]);
+  const committedImage = built.template_id;
 
   const { client, call } = await connect();
   expect(client.getInstructions()).toContain("without a download: web.");

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
-import { AppError, type Clock } from "../../src/domain/index.ts";
+import { AppError } from "../../src/domain/index.ts";
 import { createDiscovery } from "../../src/gossip/discovery/discovery.ts";
 import { HANDSHAKE_MS, MAX_STRANGERS } from "../../src/gossip/discovery/server.ts";
 import { GREETING, deriveKey } from "../../src/gossip/discovery/wire.ts";
@@ -23,7 +23,7 @@ afterEach(() => world.end());
 const addressOf = (port: number) => `/ip4/127.0.0.1/tcp/${port}`;
 
 /** Starts a node that responds with the request in capitals. Its secret may be changed. */
-async function startNode(first: string | undefined = SECRET, clock: Clock = realClock) {
+async function startNode(first: string | undefined = SECRET, clock = realClock) {
   const [port = 0] = await findFreePorts(1);
   const log = recordingLog();
   const file: { secret: string | undefined } = { secret: first };

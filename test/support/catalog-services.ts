@@ -6,7 +6,7 @@ import { createSnapshotService } from "../../src/daemon/control/snapshots/snapsh
 import { createTagService } from "../../src/daemon/control/templates/tags.ts";
 import { createTemplateReads } from "../../src/daemon/control/templates/template-reads.ts";
 import type { AppDeps } from "../../src/daemon/http/kit/ports.ts";
-import type { ArtifactRecord, JobRecord, NodeFact, Services } from "../../src/domain/index.ts";
+import type { ArtifactRecord, JobRecord, NodeFact } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { aJob, aNode, anArtifact, createFakeService, withMethods } from "./fake-http-service.ts";
 import { httpFixture, realRandom } from "./http-app.ts";
@@ -53,7 +53,7 @@ export async function catalogServices(nodes: readonly NodeFact[] = [aNode()]) {
   const templates = createTemplateReads(deps as never);
   const { filterId, findSortable } = templates;
   const all = { ...deps, templates, filterId, findSortable } as never;
-  const services: Services = withMethods(createFakeService().services, {
+  const services = withMethods(createFakeService().services, {
     templates,
     tags: createTagService(all),
     jobs: createJobService(all),

@@ -17,7 +17,7 @@ export function makeKeys(kind: KeyKind = "ECDSA P-256"): KeyPair {
       : kind === "Ed25519"
         ? generateKeyPairSync("ed25519")
         : generateKeyPairSync("ec", { namedCurve: "prime256v1" });
-  return { publicKey: publicKey.export({ type: "spki", format: "pem" }).toString(), privateKey };
+  return { publicKey: publicKey.export({ type: "spki", format: "pem" }), privateKey };
 }
 
 const signed = (bytes: Uint8Array, { privateKey }: KeyPair): string =>

@@ -34,7 +34,7 @@ const quiet: Log = {
  * Installs the guest assets if they are missing: one download of 27 MB from the distribution's
  * mirror.
  */
-export const guestAssets = (log: Log = quiet) => installGuestAssets({ dir: guestDir, log });
+export const guestAssets = (log = quiet) => installGuestAssets({ dir: guestDir, log });
 
 const APPLETS = [
   "sh",

@@ -18,7 +18,7 @@ export const CHECK_HOLDER = `${HOLDER_PATH} check`;
 export const toHolderWork = (mib: number, dirs: readonly string[]): string =>
   `${HOLDER_PATH} work ${mib} /dev/shm /root ${dirs.join(" ")}`;
 
-export async function compileHolder(architecture: string = HOST_ARCHITECTURE): Promise<Buffer> {
+export async function compileHolder(architecture = HOST_ARCHITECTURE): Promise<Buffer> {
   const dir = await sharedFolder(`memory-holder-${architecture}`, async (work) => {
     const path = join(work, "program");
     if (architecture === HOST_ARCHITECTURE)

@@ -5,7 +5,6 @@ import { Scheduler } from "../../src/daemon/control/scheduler/start.ts";
 import type {
   AppError,
   CallContext,
-  Clock,
   NodeFact,
   NodeLoad,
   RunSandboxRequest,
@@ -39,10 +38,7 @@ export interface SimulatedMember {
   readonly error?: AppError;
 }
 
-export async function simulateScheduler(
-  given: readonly SimulatedMember[],
-  clock: Clock = realClock,
-) {
+export async function simulateScheduler(given: readonly SimulatedMember[], clock = realClock) {
   const log = recordedLog();
   const openDatabase = async () => memoryDatabase();
   const catalog = await openCatalog({ dir: "unused", log, clock: realClock, openDatabase });

@@ -45,7 +45,7 @@ export class SwarmNet {
   /** False: a request whose response never comes waits forever. */
   timeouts = true;
 
-  constructor(root: string, clock: Clock = realClock) {
+  constructor(root: string, clock = realClock) {
     this.root = root;
     this.clock = clock;
   }

@@ -139,9 +139,8 @@ export const listenSchema = z.string().transform((text, context) => {
   const port = Number(match?.[3]);
   if (match === null || port > 65_535) {
     context.addIssue({ code: "custom", message: "must be HOST:PORT, such as 127.0.0.1:7330" });
-    return z.NEVER;
   }
-  return { host: match[1] ?? match[2] ?? "", port };
+  return { host: match?.[1] ?? match?.[2] ?? "", port };
 });
 
 const proxyUrl = z

@@ -52,7 +52,7 @@ export async function readCertificate(files: CertificateFiles): Promise<Certific
   }
   return {
     cert: chain.join(""),
-    key: key.export({ type: "pkcs8", format: "pem" }) as string,
+    key: key.export({ type: "pkcs8", format: "pem" }),
     expiresAt: Date.parse(own.validTo),
   };
 }

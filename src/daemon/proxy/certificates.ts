@@ -94,7 +94,7 @@ export async function issueCertificate(
   });
   return {
     cert: certificate.toString("pem"),
-    key: KeyObject.from(privateKey).export({ type: "pkcs8", format: "pem" }).toString(),
+    key: KeyObject.from(privateKey).export({ type: "pkcs8", format: "pem" }),
   };
 }
 

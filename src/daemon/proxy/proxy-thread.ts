@@ -47,7 +47,7 @@ function followTrust(first: SecureContext): () => Promise<SecureContext> {
 }
 
 const started = store.contextFor("").then(async (secureContext = DEFAULT_TRUST) => {
-  const server: ProxyServer = new ProxyServer({
+  const server = new ProxyServer({
     clock,
     readTrust: followTrust(secureContext),
     budget: new ConnectionBudget(budget, index),

@@ -1,7 +1,6 @@
 /** Chooses the network rules that bind a pull or a webhook, and applies them as to a guest. */
 import { isIP } from "node:net";
 import {
-  type GuestNetwork,
   type HttpOrigin,
   type NetworkConfig,
   type NodeNetwork,
@@ -40,7 +39,7 @@ const toNode = (port: number, deny: readonly string[] = []): NodeNetwork => ({
 
 function checkNetwork(config: NetworkConfig, { host, port }: HttpOrigin): Checks {
   const node = toNode(port);
-  const guest: GuestNetwork | undefined = toGuestNetwork(config).network;
+  const guest = toGuestNetwork(config).network;
   const name = isIP(host) === 0 ? host : undefined;
   return {
     allowsLookup: () => allowsQuery(node, guest, host),

@@ -53,11 +53,11 @@ export const createAccessTokenSchema = z
   })
   .refine(({ role, templates }) => templates === undefined || role === "use", {
     path: ["templates"],
-    message: "needs the role use",
+    error: "needs the role use",
   })
   .refine(({ role, project }) => project === undefined || role !== "admin", {
     path: ["role"],
-    message: "must be read, use or write for the token of a project",
+    error: "must be read, use or write for the token of a project",
   });
 export type CreateAccessTokenRequest = z.infer<typeof createAccessTokenSchema>;
 

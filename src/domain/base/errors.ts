@@ -261,7 +261,7 @@ const FRAMES = /\n\s+at [^\n]*/g;
  */
 export function errorText(error: unknown): string {
   const parts: string[] = [];
-  for (let at: unknown = error; at !== undefined && parts.length < 6;) {
+  for (let at = error; at !== undefined && parts.length < 6;) {
     const said =
       at instanceof Error ? at.message : typeof at === "string" ? at : JSON.stringify(at);
     const text = said.replaceAll(FRAMES, "");

@@ -153,10 +153,7 @@ export const usagePercent = (usedBytes: number, totalBytes: number): number =>
   totalBytes <= 0 ? 0 : Math.min(100, Math.round((usedBytes * 100) / totalBytes));
 
 /** Gives the mode for a used percentage. */
-export function storageMode(
-  usagePct: number,
-  thresholds: StorageThresholds = STORAGE_THRESHOLDS,
-): StorageMode {
+export function storageMode(usagePct: number, thresholds = STORAGE_THRESHOLDS): StorageMode {
   if (usagePct >= thresholds.deleteOnly) return "delete_only";
   if (usagePct >= thresholds.reject) return "reject";
   return usagePct >= thresholds.warn ? "warn" : "healthy";
@@ -172,7 +169,7 @@ const METRICS = ["total_bytes", "used_bytes", "volume_count", "snapshot_count"] 
 export function storageFrom(
   metrics: Readonly<Record<string, number | undefined>>,
   nowSeconds: number,
-  thresholds: StorageThresholds = STORAGE_THRESHOLDS,
+  thresholds = STORAGE_THRESHOLDS,
 ): NodeStorage {
   const missing = METRICS.find((name) => !Number.isFinite(metrics[name]));
   if (missing !== undefined) {

@@ -40,7 +40,7 @@ const SIZE_UNITS: Readonly<Record<string, number>> = {
  * @param bare bytes in one of a number without a unit
  * @returns undefined unless the text is a positive size.
  */
-export function parseSizeBytes(text: string, bare: number = GIB): number | undefined {
+export function parseSizeBytes(text: string, bare = GIB): number | undefined {
   const match = SIZE.exec(text);
   if (match === null) return undefined;
   const unit = SIZE_UNITS[match[2]?.charAt(0).toLowerCase() ?? ""] ?? bare;

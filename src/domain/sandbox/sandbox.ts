@@ -515,7 +515,7 @@ export const sandboxTimeoutSchema = z
   })
   .refine(({ idle, extend_only }) => idle !== true || extend_only !== true, {
     path: ["extend_only"],
-    message: "does not apply to an idle timeout",
+    error: "does not apply to an idle timeout",
   });
 export type SandboxTimeoutRequest = z.infer<typeof sandboxTimeoutSchema>;
 

@@ -114,7 +114,8 @@ async function* gunzip(source: Source, ignoresTail: boolean): AsyncGenerator<Buf
  */
 async function* onePieceATurn(stream: Transform): AsyncGenerator<Buffer> {
   const queue: Buffer[] = [];
-  let state: "open" | "ended" | { readonly error: unknown } = "open";
+  // The assertion keeps the compiler from narrowing a variable that listeners change.
+  let state = "open" as "open" | "ended" | { readonly error: unknown };
   let wake: () => void = () => undefined;
   stream.on("data", (piece: Buffer) => {
     queue.push(piece);
@@ -135,8 +136,8 @@ async function* onePieceATurn(stream: Transform): AsyncGenerator<Buffer> {
       if (stream.isPaused()) stream.resume();
       yield piece;
       if (queue.length > 0) await nextTurn();
-    } else if ((state as string) === "ended") return;
-    else if (typeof state === "object") throw (state as { error: unknown }).error;
+    } else if (state === "ended") return;
+    else if (typeof state === "object") throw state.error;
     else {
       await new Promise<void>((resolve) => {
         wake = resolve;

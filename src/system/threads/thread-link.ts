@@ -79,7 +79,7 @@ export class ThreadLink {
   constructor(port: Port, onError: (error: unknown) => void) {
     this.#port = port;
     this.#onError = onError;
-    port.on("message", (message: Message) => this.#hear(message));
+    port.on("message", (message) => this.#hear(message));
   }
 
   /** Sets the object that the other thread gets from `connect`. Call it before the next turn. */

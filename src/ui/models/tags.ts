@@ -116,7 +116,7 @@ export const labelLines = (labels: Readonly<Record<string, string>>): string =>
 export function parseLabels(
   text: string,
 ): { readonly labels: Labels } | { readonly problem: string } {
-  const labels: Record<string, string> = Object.create(null) as Record<string, string>;
+  const labels = Object.create(null) as Record<string, string>;
   for (const line of text.split(/\r?\n/).filter((line) => line.trim() !== "")) {
     const at = line.indexOf("=");
     const key = line.slice(0, at).trim();

@@ -73,7 +73,7 @@ const member = (
 /** An Ed25519 key of zeros, whose signatures are the same in every run. */
 const key = Buffer.from("302e020100300506032b657004220420".padEnd(96, "0"), "hex");
 const privateKey = createPrivateKey({ key, format: "der", type: "pkcs8" });
-const publicKey = createPublicKey(privateKey).export({ type: "spki", format: "pem" }).toString();
+const publicKey = createPublicKey(privateKey).export({ type: "spki", format: "pem" });
 
 function signatures(): Parsers {
   const digest = sha256(MANIFEST);

@@ -18,7 +18,7 @@ let template: string;
 let node: string;
 let artifact: string;
 
-const send = cubeClient((path, options) => daemon.fetch(daemon.url, path, options as object));
+const send = cubeClient((path, options) => daemon.fetch(daemon.url, path, options));
 const right = async (route: string, body?: unknown): Promise<Row> => {
   const { status, code, message, body: response } = await send(route, body);
   expect([status, code, message], route).toEqual([200, 200, "success"]);

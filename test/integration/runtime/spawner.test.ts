@@ -14,7 +14,6 @@ import {
 } from "../../../src/runtime/qemu/process/spawner-process.ts";
 import { startSpawner as startProgram } from "../../../src/runtime/qemu/process/spawner-start.ts";
 import { spawnDetached } from "../../../src/runtime/qemu/process/spawner.ts";
-import type { Clock } from "../../../src/domain/index.ts";
 import { underTest } from "../../support/native.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { steppedClock } from "../../support/stepped-clock.ts";
@@ -48,11 +47,7 @@ async function expectEcho({ channels: [input, output] }: Child, line: string) {
 }
 
 /** Starts a spawner, and a `cat` in it, by which its pid is known. */
-async function startSpawner(
-  clock: Clock = realClock,
-  program = underTest.spawner,
-  folders = [cwd],
-) {
+async function startSpawner(clock = realClock, program = underTest.spawner, folders = [cwd]) {
   const spawner = new SpawnerProcess(startProgram(folders, program), clock);
   const spawn = async (request: SpawnRequest) => {
     const child = await spawner.spawn(request);

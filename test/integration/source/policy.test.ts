@@ -283,7 +283,7 @@ describe("image_keys", () => {
     expect(await read(key.publicKey.replaceAll("\n", "\r"))).toHaveLength(1);
     expect(await read(key.publicKey + makeKeys("RSA").publicKey)).toHaveLength(2);
     const secret = key.privateKey.export({ type: "pkcs8", format: "pem" });
-    await expect(read(secret as string)).rejects.toThrow("holds a private key");
+    await expect(read(secret)).rejects.toThrow("holds a private key");
     await expect(read("cosign")).rejects.toThrow("holds no PEM public key");
     await expect(read(key.publicKey.replace(/\n.{20}/, "\n"))).rejects.toThrow("is not valid");
     await expect(readPublicKeys("image_keys", "/nowhere")).rejects.toMatchObject({

@@ -55,7 +55,7 @@ test.each(["signal", "agent"])("a request that is connecting is ended by its %s"
 test("a request succeeds while the session tickets of its new connection are unread", async () => {
   const server = createSecureServer(makePair("localhost"), (_request, response) => response.end());
   await once(server.listen(0, "127.0.0.1"), "listening");
-  onTestFinished(() => void server.close().closeAllConnections());
+  onTestFinished(() => server.close().closeAllConnections());
   const { port } = server.address() as AddressInfo;
   const agent = createAgent("http:", NEVER_MS, {}, async () => {
     const socket = connectTls({ host: "127.0.0.1", port, rejectUnauthorized: false });

@@ -33,7 +33,7 @@ export interface BucketWorkerDeps extends NodeDeps<"clock" | "queues" | "catalog
 export function createBucketWorker(deps: BucketWorkerDeps) {
   const { catalog, nodes, bucket, files, entries, uploads, isInTouch, queues, clock } = deps;
   let listedAt: number | undefined;
-  let listAfterMs: number = LIST_MS.idle;
+  let listAfterMs = LIST_MS.idle;
   const listing: WorkQueue = queues.create({
     name: "bucket-listing",
     resyncMs: TICK_MS,

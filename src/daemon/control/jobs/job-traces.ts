@@ -89,7 +89,7 @@ export function withJobTraces(records: Records, tracer: Tracer | undefined): Rec
     return job;
   };
   // The compiler cannot narrow the type of the record by the value of `kind`.
-  const update = (kind: "job", ...rest: Parameters<typeof updateJob>) =>
-    kind === "job" ? updateJob(...rest) : records.update<"job">(kind, ...rest);
+  const update = (kind: string, ...rest: Parameters<typeof updateJob>) =>
+    kind === "job" ? updateJob(...rest) : records.update(kind as "job", ...rest);
   return { ...records, update: update as Records["update"] };
 }

@@ -4,14 +4,7 @@
  * reader loads the whole state again.
  */
 import { LIMITS, FairShares, timestampNow } from "../../../domain/index.ts";
-import type {
-  Catalog,
-  ChangeEvent,
-  Clock,
-  EventService,
-  Entry,
-  Random,
-} from "../../../domain/index.ts";
+import type { Catalog, ChangeEvent, Clock, EventService, Random } from "../../../domain/index.ts";
 import type { FindAudience } from "./event-owners.ts";
 
 /** The share of the events that all projects see. No project can have this name. */
@@ -78,7 +71,7 @@ const UNPUBLISHED_KINDS: ReadonlySet<string> = new Set([
  * template.
  */
 export function publishEntries(catalog: Catalog, hub: EventHub): () => void {
-  return catalog.subscribe((entry: Entry) => {
+  return catalog.subscribe((entry) => {
     if (UNPUBLISHED_KINDS.has(entry.kind)) return;
     const data = (entry.value ?? { deleted: true }) as Record<string, unknown>;
     hub.publish(

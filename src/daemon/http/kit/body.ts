@@ -19,7 +19,7 @@ const JSON_TYPE = /^application\/(?:[a-z0-9.-]+\+)?json\s*(?:;|$)/i;
  */
 export function checkDeclaredLength(
   length: string | undefined,
-  limit: number = LIMITS.requestBodyBytes,
+  limit = LIMITS.requestBodyBytes,
 ): void {
   if (length !== undefined && Number(length) > limit) throw tooLarge(limit);
 }
@@ -30,7 +30,7 @@ export function checkDeclaredLength(
  */
 export async function countedBody(
   request: Request,
-  limit: number = LIMITS.requestBodyBytes,
+  limit = LIMITS.requestBodyBytes,
 ): Promise<Buffer> {
   const parts: Uint8Array[] = [];
   let size = 0;
@@ -43,7 +43,7 @@ export async function countedBody(
 }
 
 /** Like `countedBody`, without the cost of web streams. The rest of a large body stays unread. */
-function readCounted(body: Readable, limit: number = LIMITS.requestBodyBytes): Promise<Buffer> {
+function readCounted(body: Readable, limit = LIMITS.requestBodyBytes): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const parts: Buffer[] = [];
     let size = 0;

@@ -20,7 +20,7 @@ const isSubnet = (text: string): boolean =>
 export const guestSubnetSchema = z
   .string()
   .refine((text) => isSubnet(text) && USABLE.some((range) => subnetsOverlap(range, text)), {
-    message: `must be a /24 such as 172.31.254.0/24, within one of ${USABLE.join(", ")}`,
+    error: `must be a /24 such as 172.31.254.0/24, within one of ${USABLE.join(", ")}`,
     abort: true,
   })
   .refine(

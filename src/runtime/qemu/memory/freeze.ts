@@ -19,7 +19,7 @@ import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
 import { readDroppedPages } from "./layer-plan.ts";
 import { readMemoryLayout, reportsFreePages } from "./memory-queries.ts";
 import { MonitorMemory } from "./monitor-memory.ts";
-import type { Qmp, QmpEvent } from "../qmp.ts";
+import type { Qmp } from "../qmp.ts";
 import { suspendGuest } from "../suspend.ts";
 import { WrittenPages } from "./written-pages.ts";
 
@@ -165,7 +165,7 @@ async function writeState(vmDir: string, to: string): Promise<void> {
 function listenForPause(qmp: Qmp) {
   let stopped = 0;
   let resumed = 0;
-  const stop = qmp.onEvent(({ event, at }: QmpEvent) => {
+  const stop = qmp.onEvent(({ event, at }) => {
     if (event === "STOP") stopped = at;
     if (event === "RESUME") resumed = at;
   });

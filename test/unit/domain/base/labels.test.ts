@@ -17,7 +17,7 @@ test.each([
   ["query=a", { query: "a=1&b=2" }, false],
   ["toString", { team: "red" }, false],
 ])("the filter %s on %j: %s", (filter, labels, matches) => {
-  expect(labelFilter(filter)(labels as Record<string, string>)).toBe(matches);
+  expect(labelFilter(filter)(labels)).toBe(matches);
 });
 
 describe("labels beyond the limits", () => {

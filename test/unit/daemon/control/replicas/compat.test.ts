@@ -11,7 +11,6 @@ import {
   AppError,
   CLUSTER,
   getCompatMatrix,
-  type Entry,
   type NodeFact,
   type ReplicaStatus,
 } from "../../../../../src/domain/index.ts";
@@ -147,7 +146,7 @@ describe("scans of a node", () => {
     expect(clock.timers).toHaveLength(0);
     await waitFor(() => stored("a").compat_status === "STALE");
     let writes = 0;
-    const unsubscribe = catalog.subscribe((entry: Entry) => {
+    const unsubscribe = catalog.subscribe((entry) => {
       if (entry.kind === "replica") writes++;
     });
     for (const guest_image_version of ["g2", "g3", "g0"]) {

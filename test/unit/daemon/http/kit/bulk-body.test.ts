@@ -131,6 +131,9 @@ test("a client that has left before its body is read has not sent a whole body",
   upload.on("error", () => undefined).write("part");
   const [second] = (await once(server, "request")) as [IncomingMessage];
   socket.destroy();
-  await once(second, "end");
-  await expect(buffer(requireWhole(second, second))).rejects.toThrow("ended before its body");
+  await once(second, "close");
+  await expect(buffer(requireWhole(second, second))).rejects.toThrow("Premature close");
+  // A stream that was made from the body may have ended without that error.
+  const ended = Readable.from([]);
+  await expect(buffer(requireWhole(ended, second))).rejects.toThrow("ended before its body");
 });
