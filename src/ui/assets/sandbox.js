@@ -236,7 +236,7 @@
       terminal = createTerminal();
       terminal.onData(type);
       terminal.onBinary((text) => {
-        if (isOpen()) socket.send(Uint8Array.from(text, (one) => one.charCodeAt(0)));
+        if (isOpen()) socket.send(Uint8Array.from(text, (byte) => byte.charCodeAt(0)));
       });
       terminal.onResize(sendSize);
       terminal.attachCustomKeyEventHandler(copyOrPaste);

@@ -68,7 +68,7 @@ export function listPulledImages(deps: PulledImageDeps, only?: string): PulledIm
     let isInUse = false;
     for (const id of ids) {
       const artifact = records.get("artifact", id);
-      // An artifact without parts may come from a release whose conversion gave other bytes.
+      // An artifact without parts may have another ext4 format, so a conversion gives other bytes.
       if (artifact?.digest !== digest || artifact.parts === undefined) return undefined;
       artifacts.push(artifact);
       times.push(facts.get("holding", id)?.verified_at);

@@ -16,7 +16,7 @@ const ACTIONS = {
   sleep: "put idle sandboxes to sleep",
   /** `restart` and `stoppedFiles` */
   restart: "start or read stopped sandboxes",
-  /** `restart` and `exitStatus`, in a release that has restart policies */
+  /** `restart` and `exitStatus`, which restart policies need */
   restartPolicy: "restart sandboxes by a policy",
   /** `GuestSpec.skipsDiskSync` */
   diskSync: "choose whether a sandbox's disk is synced",
