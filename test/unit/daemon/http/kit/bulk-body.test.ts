@@ -132,7 +132,9 @@ test("a client that has left before its body is read has not sent a whole body",
   const [second] = (await once(server, "request")) as [IncomingMessage];
   socket.destroy();
   await once(second, "close");
-  await expect(buffer(requireWhole(second, second))).rejects.toThrow("Premature close");
+  // Node.js 26.0 ends such a body without an error of its own.
+  const reason = /Premature close|ended before its body/;
+  await expect(buffer(requireWhole(second, second))).rejects.toThrow(reason);
   // A stream that was made from the body may have ended without that error.
   const ended = Readable.from([]);
   await expect(buffer(requireWhole(ended, second))).rejects.toThrow("ended before its body");
