@@ -39,8 +39,8 @@ const namesWebSocket = ({ headers }: IncomingMessage): boolean =>
   headers.upgrade?.toLowerCase() === "websocket";
 
 /**
- * Each offer but a WebSocket's is taken for an ordinary request (RFC 9110, 7.8). Other protocols,
- * such as h2c, would carry requests that no rule has seen.
+ * The proxy upgrades only to WebSocket, and ignores other offers (RFC 9110, 7.8). Protocols such as
+ * h2c would carry requests that no rule has seen.
  */
 const shouldUpgradeCallback = (incoming: IncomingMessage): boolean =>
   namesWebSocket(incoming) && !announcesBody(incoming);

@@ -3,8 +3,8 @@ import type { StoredFile } from "../base/content-store.ts";
 import type { ExportOptions, SandboxExport, SandboxFile } from "../guest/driver/driver-moves.ts";
 
 /**
- * An image is known by a path, at which it has its raw file until it is layered. With this suffix,
- * the path is that of its folder of layers.
+ * An image's path names its raw file, which exists until the image has layers. The folder of the
+ * layers has the same path with this suffix.
  */
 export const LAYERS_SUFFIX = ".layers";
 

@@ -328,7 +328,7 @@ export interface Vm {
   readPortsUnusedMs(): Promise<number>;
   /**
    * Changes what the guest may reach. Connections that the new rules deny end at once.
-   * @throws AppError driver_unsupported when the VM was started without a place for a filter
+   * @throws AppError driver_unsupported when the VM cannot get a network filter
    */
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void>;
   /** Replaces the rates that the guest's drives share. */

@@ -585,7 +585,7 @@ export interface RuntimeDriver {
    * Changes what a running sandbox may reach to `network` and `isolated` of `guest`. Connections
    * that are denied from now on end.
    * @throws AppError sandbox_not_found; sandbox_unavailable; driver_unsupported when the sandbox
-   *   has a VM without a place for a filter
+   *   runs in a VM that cannot get a network filter
    */
   setNetwork(sandboxId: string, guest: GuestSpec): Promise<void>;
   /**
@@ -620,7 +620,7 @@ export interface RuntimeDriver {
   /**
    * Gives access to a running sandbox's processes and files.
    * @throws AppError sandbox_not_found; sandbox_unavailable when the guest does not respond;
-   *   driver_unsupported when the agent of its snapshot lacks this
+   *   driver_unsupported when the guest's agent is too old for such access
    */
   guest(sandboxId: string): Promise<GuestAccess>;
   /**

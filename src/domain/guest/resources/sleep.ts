@@ -17,7 +17,7 @@ export interface GuestActivity {
 /** The part of a runtime driver with the capability `sleep`. `resume` wakes a sandbox. */
 export interface DriverSleep {
   /**
-   * Leaves out the guests that do not respond, or whose agent lacks this. Covers many
+   * Leaves out the guests that do not respond, or whose agent is too old. Covers many
    * sandboxes: several drivers each get their own ids, and their maps are joined.
    */
   readActivities(sandboxIds: readonly string[]): Promise<ReadonlyMap<string, GuestActivity>>;

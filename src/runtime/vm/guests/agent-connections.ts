@@ -181,7 +181,7 @@ export class AgentConnections {
 
   /**
    * @throws AppError sandbox_not_found; sandbox_unavailable when its agent does not respond;
-   *   driver_unsupported when its guest's agent lacks this
+   *   driver_unsupported when the guest's agent is too old for connections
    */
   async get(sandboxId: string): Promise<ConnectedAgent> {
     const known = await this.#agents.get(sandboxId)?.catch(() => undefined);
