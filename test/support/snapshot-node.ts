@@ -403,6 +403,7 @@ export async function startNode(
   const replicas = new ReplicasWorker({
     snapshotLayers: { fetch: () => Promise.reject(new Error("this driver has no layers")) },
     queues: createQueues(clock),
+    holdStored: async () => false,
     sharedBoots: { find: async () => undefined },
     chunks: noChunkStore,
     onDemand: new OnDemandIndex(catalog),
@@ -443,6 +444,7 @@ export async function startNode(
     catalog,
     records,
     facts,
+    members: { others: () => others.map(({ node_id }) => node_id) },
     nodes,
     sandboxes,
     replicas,

@@ -138,7 +138,13 @@ async function openArtifact(
 
 type BackupDeps = Pick<
   Runtime,
-  "driver" | "replicas" | "sandboxes" | "sandboxRpc" | "volumeService" | "checkpointFiles"
+  | "driver"
+  | "replicas"
+  | "sandboxes"
+  | "sandboxRpc"
+  | "volumeService"
+  | "checkpointFiles"
+  | "sharedBases"
 > &
   Pick<Work, "files" | "artifacts" | "origins"> & {
     readonly services: Pick<Services, "templates" | "bundles">;
@@ -149,9 +155,9 @@ type BackupDeps = Pick<
 export function openBackups(state: State, deps: BackupDeps, opened: Closers): Backups {
   const { imageSupply, config, log, clock, random, nodeId, queues } = state;
   const { catalog, records, facts, store, folders, transport, members } = state;
-  const { nodes, meter, space, volumes, provenances, inventory } = state;
+  const { content, nodes, meter, space, volumes, provenances, inventory } = state;
   const { services, driver, replicas, files, artifacts, bucket, usage } = deps;
-  const { sandboxes, sandboxRpc, volumeService, checkpointFiles } = deps;
+  const { sandboxes, sandboxRpc, volumeService, checkpointFiles, sharedBases } = deps;
   const rebuilder = new Rebuilder({
     log: log.child({ module: "backup" }),
     clock,
@@ -207,6 +213,8 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
     catalog,
     records,
     store,
+    content,
+    checkpointFiles,
     space,
     inventory,
     driver,
@@ -218,6 +226,8 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
     random,
     records,
     store,
+    content,
+    checkpointFiles,
     space,
     volumes,
     inventory,
@@ -272,9 +282,16 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
           openArtifact: (artifact) => openArtifact(state, artifact, signal),
         }),
         readUsage: (warnings) => usage.history(warnings),
-        async open(id) {
+        bases: sharedBases &&
+          driver.layers && {
+            checkpointFiles,
+            list: sharedBases.list,
+            layers: driver.layers,
+            signal,
+          },
+        async open(id, options) {
           await clock.sleep(0);
-          return services.bundles.export(id, context);
+          return services.bundles.export(id, context, options);
         },
       });
     },
@@ -292,6 +309,9 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
             records,
             facts,
             store,
+            content,
+            checkpointFiles,
+            sharedBases,
             folders,
             nodes,
             meter,

@@ -17,7 +17,7 @@ interface BundleDeps extends Pick<Work, "files"> {
 
 export function createBundleService(
   state: State,
-  { driver, replicas }: Pick<Runtime, "driver" | "replicas">,
+  { driver, replicas, checkpointFiles }: Pick<Runtime, "driver" | "replicas" | "checkpointFiles">,
   { files, templates, refuseWhenDraining }: BundleDeps,
 ): BundleService {
   const { imageSupply, jobLog, config, version, log, clock, random } = state;
@@ -33,8 +33,10 @@ export function createBundleService(
     facts,
     store,
     members,
+    nodes,
     driver,
     replicas,
+    checkpointFiles,
     signer,
     async openCached(artifact, signal) {
       const chunks = state.chunkServices?.chunks;
@@ -70,14 +72,15 @@ export function createBundleService(
     members,
     isUp: (nodeId) => nodes.get(nodeId)?.healthy === true,
     findProject: (id) => records.get("template", id)?.project,
-    async open(id, signal) {
+    async open(id, options) {
       const record = records.get("template", id);
       if (record === undefined) throw withoutRecord(records, id);
-      return exports.open(record, signal);
+      return exports.open(record, options);
     },
   });
   return {
-    export: (idOrName, context) => relay.open(templates.get(idOrName).template_id, context.signal),
+    export: (idOrName, { signal }, options) =>
+      relay.open(templates.get(idOrName).template_id, { ...options, signal }),
     async import(source, request, context) {
       refuseWhenDraining();
       return imports.take(source, request, context);

@@ -71,6 +71,7 @@ export function startContentWork(
       yield* durability.listLinks();
     },
   });
+  layers?.onDamage((digest) => scrub.repair(digest));
   const queues = [transfers.collector.start(), scrub.repairs.start()];
   return {
     scrubContent: (options: HashOptions) => scrub.round(options),

@@ -106,6 +106,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     address: host.address,
     certificateEnd: host.certificateEnd,
     bucket: bucket?.fact,
+    listBases: runtime.sharedBases?.describe,
     labels: Object.fromEntries(config.node_labels.map(parseNodeLabel)),
     cpuCount,
     memoryBytes,
@@ -173,6 +174,11 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
         run: () => publishNode().finally(() => (lastRound = clock.monotonic())),
       });
       opened.push(async () => void heartbeat.stop());
+      const bases = runtime.sharedBases?.start(() => {
+        heartbeat.hurry();
+        sandboxes.renewStandby();
+      });
+      opened.push(async () => void bases?.stop());
       await startWorkers(state, runtime, work, control, opened);
     },
     pauseForShutdown: sandboxes.pauseForShutdown,

@@ -202,6 +202,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
       volumeService,
       driver,
       checkpointFiles,
+      sharedBases: runtime.sharedBases,
       artifacts,
       files,
       origins,

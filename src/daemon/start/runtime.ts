@@ -54,6 +54,8 @@ import type { Closers, HostState, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
+import { holdStored } from "../control/replicas/stored-artifacts.ts";
+import { SharedBases } from "../control/replicas/shared-bases.ts";
 import { SharedBoots } from "../control/replicas/shared-boot.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 import { listRootfsPackages } from "../../images/rootfs-packages.ts";
@@ -98,6 +100,8 @@ export interface Runtime extends DriverDeps, Egress {
   readonly clusterRefs: ClusterRefs;
   readonly compatScan: CompatScanWorker;
   readonly transfers: Transfers;
+  /** Absent if the driver has no base snapshots. */
+  readonly sharedBases: SharedBases | undefined;
   readonly memory: MemoryAdmission;
 }
 
@@ -261,7 +265,7 @@ export async function createRuntime(
   const { tracer, nodeId, queues, catalog, records, facts, hub, store, folders } = state;
   const { transport, members, nodes, isUp, isolateGuests, readNodeCertificates, dirs } = state;
   const { space, spaceWaits, volumes, mounts, swarm, chunks, startLists, isInBucket } = state;
-  const { provenances, inventory, onDemand, projects, quotas } = state;
+  const { inventory, onDemand, projects, quotas } = state;
   const { driver, nodeIp } = driverDeps;
   const refs = await openRuntimeRefs(
     { log: log.child({ module: "refs" }), clock, catalog, records, facts, nodeIp },
@@ -308,6 +312,19 @@ export async function createRuntime(
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });
   const transfers = createTransfers(state, driverDeps, (id) => replicas.snapshot(id));
+  const sharedBases =
+    driver.bases &&
+    new SharedBases({
+      log: log.child({ module: "bases" }),
+      queues,
+      catalog,
+      content: state.content,
+      transport,
+      members,
+      nodes,
+      bases: driver.bases,
+      snapshotLayers: transfers.snapshotLayers,
+    });
   const replicas: ReplicasWorker = new ReplicasWorker({
     projectSuspensions,
     jobLog,
@@ -331,22 +348,22 @@ export async function createRuntime(
     projects,
     sharedBoots: new SharedBoots({
       clock,
-      random,
       catalog,
       records,
-      facts,
-      store,
-      folders,
       transport,
       members,
       nodes,
       isolateGuests,
-      provenances,
-      files: state.artifactLocks,
-      driver,
+      snapshotLayers: transfers.snapshotLayers,
       findReplica: (id) => replicas.made(id),
     }),
     snapshotLayers: transfers.snapshotLayers,
+    holdStored: (artifact, signal) =>
+      holdStored(
+        { store, folders, facts, content: state.content, files: transfers.files },
+        artifact,
+        signal,
+      ),
     driver,
     nodeIp,
     templatesDir: dirs.templates,
@@ -419,6 +436,7 @@ export async function createRuntime(
     compatScan,
     memory,
     transfers,
+    sharedBases,
   };
 }
 
@@ -443,6 +461,7 @@ export function createSnapshotWork(
     facts,
     store,
     folders,
+    members: state.members,
     nodes,
     space,
     swarm,

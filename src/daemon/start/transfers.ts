@@ -55,6 +55,7 @@ export function createTransfers(
     catalog,
     records,
     content,
+    members,
     nodes,
     driver,
     files,

@@ -66,6 +66,18 @@ export function assertUpgraded(facts: readonly MemberRelease[], subject: string)
   throw new AppError("upgrade_incomplete", text, { meta: { nodes } });
 }
 
+/**
+ * 0.5.0 refuses a saved guest whose description has an unknown key. Without the size limit, the
+ * guest can grow to the size of its machine, which quotas and admission check as usual.
+ */
+export function toSentDescription(
+  description: Readonly<Record<string, number>>,
+  isClusterUpgraded: boolean,
+): Readonly<Record<string, number>> {
+  const { max_cpus: _cpus, max_memory_mib: _memory, ...known } = description;
+  return isClusterUpgraded ? description : known;
+}
+
 /** Reports whether a node runs 0.4.0 or earlier. Only a feature tells those from 0.5.0. */
 export const isTooOld = (node: Release): boolean =>
   !isUpgraded(node) && node.features?.includes("project_restrictions") !== true;

@@ -125,7 +125,7 @@ export interface ArtifactSight {
    * the record come from another node's clock: they are shown, but never decide a removal.
    */
   readonly graceLeftMs: number;
-  /** Skip the grace period: the build has failed, the disk is full, or it is a shared boot. */
+  /** Skip the grace period: the build has failed, or the disk is full. */
   readonly isUrgent?: boolean;
 }
 

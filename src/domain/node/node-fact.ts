@@ -1,5 +1,6 @@
 /** The fact that each node publishes about itself. */
 import { z } from "zod";
+import { baseFactSchema } from "../guest/resources/shared-bases.ts";
 import { auditHeadSchema } from "../access/audit.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { guestSupportSchema } from "./guest-support.ts";
@@ -79,6 +80,10 @@ export const nodeFactSchema = z.looseObject({
     .int()
     .optional()
     .describe("newest format level of records that the node can read; absent: 1"),
+  base_snapshots: z
+    .array(baseFactSchema)
+    .optional()
+    .describe("the saved guests without a disk on which the node's images start"),
   certificate_ends_at: shortTextSchema
     .optional()
     .describe("when the certificate for HTTPS expires"),

@@ -15,12 +15,14 @@ export interface BundleService {
   /**
    * Exports a READY template or snapshot, by id or name, as one file. The body must be read to its
    * end or returned. If it throws, the bundle is incomplete. A backup reads `parts` instead.
+   * @param options.isLayered lists the layers of a snapshot, which no bundle can have
    * @throws AppError template_not_found, wrong_status, artifact_not_ready, artifact_source_missing,
    *   template_has_no_ready_replica: other nodes have it, and the message names them
    */
   export(
     idOrName: string,
     context: CallContext,
+    options?: { readonly isLayered?: boolean },
   ): Promise<{
     manifest: BundleManifest;
     body: AsyncIterableIterator<Uint8Array>;

@@ -22,7 +22,7 @@ export const BACKUP_VERSIONS = {
 
 /**
  * Uses a newer version only for content that gains from it.
- * @param content.hasGuests it has sandboxes, or the memory of commits
+ * @param content.hasGuests it has sandboxes, snapshots, or the memory of commits
  * @param maxVersion the newest version that the receiver reads
  */
 export function chooseBackupVersion(

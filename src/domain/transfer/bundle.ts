@@ -9,6 +9,7 @@ import { MAX_SANDBOX_VOLUMES } from "../guest/volumes/volume.ts";
 import { AppError } from "../base/errors.ts";
 import { toArtifactId, isSafeId } from "../base/ids.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
+import { transferFileSchema } from "../base/transfer-file.ts";
 import { sortKeys } from "../records/artifact.ts";
 import { provenanceSchema } from "../records/provenance.ts";
 import {
@@ -30,6 +31,8 @@ export const ROOTFS_FILE = "rootfs";
 export const BUNDLE_MANIFEST_BYTES = 1024 * 1024;
 /** A file of this size has a chunk manifest of 64 MiB, which is held in memory. */
 export const BUNDLE_FILE_BYTES = 128 * 1024 ** 3;
+/** Far more than the layers of a guest's memory, disk and volumes. */
+export const MAX_LAYERED_FILES = 4_096;
 /** Limits parallel imports: each reads, inflates and hashes as fast as it can. */
 export const CONCURRENT_IMPORTS = 2;
 
@@ -121,6 +124,14 @@ export const bundleManifestSchema = z.strictObject({
 });
 export type BundleManifest = z.infer<typeof bundleManifestSchema>;
 
+/** Describes a snapshot by the layers that it is stored as. Only members and backups get this form. */
+export const layeredManifestSchema = bundleManifestSchema.extend({
+  files: z
+    .array(filePart.extend({ name: transferFileSchema.shape.name }))
+    .min(1)
+    .max(MAX_LAYERED_FILES),
+});
+
 /** Checks the rules that span several fields, which the schema cannot express. */
 function findContradiction(manifest: BundleManifest): string | undefined {
   const { kind, template: record, artifact: made, files } = manifest;
@@ -153,7 +164,10 @@ export const invalidBundle = (why: string, cause?: unknown): AppError =>
   new AppError("bundle_invalid", `the file is damaged or not a bundle: ${why}`, { cause });
 
 /** @throws AppError bundle_invalid */
-export function parseBundleManifest(content: Uint8Array): BundleManifest {
+export function parseBundleManifest(
+  content: Uint8Array,
+  { isLayered = false } = {},
+): BundleManifest {
   let value: unknown;
   try {
     const text = new TextDecoder("utf-8", { fatal: true }).decode(content);
@@ -167,7 +181,7 @@ export function parseBundleManifest(content: Uint8Array): BundleManifest {
     const version = JSON.stringify(given.version ?? null).slice(0, 32);
     throw invalidBundle(`it has format version ${version}; this program reads ${BUNDLE_VERSION}`);
   }
-  const parsed = bundleManifestSchema.safeParse(value);
+  const parsed = (isLayered ? layeredManifestSchema : bundleManifestSchema).safeParse(value);
   if (!parsed.success) {
     const where = parsed.error.issues[0]?.path.join(".") ?? "";
     throw invalidBundle(`its manifest is invalid at ${JSON.stringify(where)}`);

@@ -39,6 +39,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "move",
   "copies",
   "base",
+  "base-snapshots",
   "layers",
   "layer-states",
   "handover",

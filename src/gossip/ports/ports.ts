@@ -98,6 +98,7 @@ export type Protocol =
   | "layer-states"
   /** Asks the node that has booted a template to publish its memory. */
   | "base"
+  | "base-snapshots"
   /** Scans and baselines of compat, which each node writes itself. */
   | "compat"
   /** Disk usage of a node. */

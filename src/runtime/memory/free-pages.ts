@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { KernelMemory } from "./kernel-memory.ts";
 import type { WrittenMemory } from "./layer-writer.ts";
 import { toGuestAddress, toMemoryPage, type MemoryLayout } from "./memory-layout.ts";
-import { withPages } from "./page-reader.ts";
+import { withMemoryFiles } from "./page-reader.ts";
 import { toPageTable } from "./page-table.ts";
 import { PAGE_BYTES, type SavedMemory } from "./saved-memory.ts";
 
@@ -101,7 +101,8 @@ export function findFreePages({ from, written, layout, noteAddress }: CapturedMe
     for (let first = page - (page % GROUP_PAGES); first < page + count; first += GROUP_PAGES)
       groups.add(first);
   }
-  return withPages(from, toPageTable(layout.pages, layerRuns), async (readSaved) => {
+  return withMemoryFiles(from, async (readFrom) => {
+    const readSaved = readFrom(toPageTable(layout.pages, layerRuns));
     const frame = Buffer.allocUnsafe(PAGE_BYTES);
     const readFrame = (address: number) => {
       const page = toMemoryPage(layout, address);

@@ -3,7 +3,7 @@ import { open } from "node:fs/promises";
 import { writeExactly } from "../../system/durable.ts";
 import { copySparse } from "../../system/files/file-copy.ts";
 import type { MemoryDigests } from "./memory-digests.ts";
-import { BATCH_PAGES, inBatches, withPages } from "./page-reader.ts";
+import { BATCH_PAGES, inBatches, withMemoryFiles } from "./page-reader.ts";
 import { toPageTable } from "./page-table.ts";
 import { PAGE_BYTES, type SavedMemory } from "./saved-memory.ts";
 
@@ -25,7 +25,8 @@ export async function writeFullMemory(
   const file = await open(to, "r+");
   try {
     const buffer = Buffer.allocUnsafe(BATCH_PAGES * PAGE_BYTES);
-    await withPages(memory, toPageTable(layer.memoryPages, layer.runs), async (read) => {
+    await withMemoryFiles(memory, async (readFrom) => {
+      const read = readFrom(toPageTable(layer.memoryPages, layer.runs));
       for (const batch of inBatches(layer.runs)) {
         signal?.throwIfAborted();
         for (const { page, count } of batch) {

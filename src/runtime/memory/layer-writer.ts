@@ -1,32 +1,30 @@
 /**
- * Writes memory layers. A layer never rests on another one: its index has all pages that differ
- * from the full memory. It links the packs of an earlier layer that are worth keeping, and writes
- * one new pack.
+ * Writes memory layers. A layer never rests on another layer: its index has all pages that differ
+ * from the full memory. It links the packs of earlier layers that are worth keeping, and writes at
+ * most two packs. The changed pages get the first, and the pages from other packs the second,
+ * because pages that have outlasted a save are likely to outlast the next.
  */
-import { open, rename, rm } from "node:fs/promises";
+import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { linkOrCopy } from "../../system/files/file-copy.ts";
 import type { MemoryDigests } from "./memory-digests.ts";
-import { BATCH_PAGES, inBatches, withPages, type ReadPages } from "./page-reader.ts";
-import { IN_FULL_MEMORY, toLocation, toPageTable, toRuns, type PageTable } from "./page-table.ts";
+import { chooseKeptPacks } from "./pack-plan.ts";
+import { writePack, type NewPack } from "./pack-writer.ts";
+import { withMemoryFiles, type ReadFrom, type ReadPages } from "./page-reader.ts";
+import { IN_FULL_MEMORY, toPageTable, toRuns, type PageTable } from "./page-table.ts";
 import {
-  LAYER_MODE,
-  MAX_PACKS,
   MEMORY_FILES,
-  PAGE_BYTES,
   memoryPackName,
+  toTemplateLayer,
   writeIndex,
+  type LayerRun,
   type MemoryLayer,
   type MemoryPack,
   type PageRun,
   type SavedMemory,
 } from "./saved-memory.ts";
 
-/** A pack is kept while at least half of it and this many pages are in use. Others are merged. */
-const MIN_KEPT_PAGES = 512;
-const MAX_KEPT_PACKS = 3;
-const NEW_PACK = "memory.new";
+const NEW_PACKS = { changed: "memory.changed", copied: "memory.copied" } as const;
 
 /** The pages that a guest has written since it was restored. */
 export interface WrittenMemory {
@@ -34,16 +32,11 @@ export interface WrittenMemory {
   readonly read: ReadPages;
 }
 
-interface Target {
-  /** Existing folder without saved memory. */
-  readonly to: string;
-  readonly digests: MemoryDigests;
-  readonly signal?: AbortSignal | undefined;
-}
-
-export interface LayerInput extends Target {
+export interface LayerInput {
   /** The memory that the guest was restored from. */
   readonly from: SavedMemory;
+  /** The guest's previous save, over the same full memory. Its packs must be intact. */
+  readonly previous?: SavedMemory | undefined;
   readonly written: WrittenMemory;
   /**
    * Not 0 for each page that the guest has reported as free at some time before it was suspended.
@@ -52,186 +45,143 @@ export interface LayerInput extends Target {
   readonly dropped?: Uint8Array;
   /** Not 0 for pages that were free when the guest was suspended. */
   readonly free?: Uint8Array | undefined;
+  /** Marks the packs as a template's. */
+  readonly isOfTemplate?: boolean | undefined;
+  /** Existing folder without saved memory. */
+  readonly to: string;
+  readonly digests: MemoryDigests;
+  readonly signal?: AbortSignal | undefined;
 }
 
-function withoutFreePages(runs: readonly PageRun[], free: Uint8Array): PageRun[] {
+interface PackFile {
+  readonly pack: MemoryPack;
+  readonly path: string;
+  readonly isNew?: boolean;
+}
+
+function filterPages(runs: readonly PageRun[], isKept: (page: number) => boolean): PageRun[] {
   const kept: PageRun[] = [];
   for (const run of runs) {
     for (let end = run.page; end < run.page + run.count; end++) {
       const page = end;
-      while (end < run.page + run.count && !free[end]) end++;
+      while (end < run.page + run.count && isKept(end)) end++;
       if (end > page) kept.push({ page, count: end - page });
     }
   }
   return kept;
 }
 
+/** Adds the memory's packs to `files`, unless they are there. @returns its runs in these files */
+function addPacks(files: PackFile[], memory: SavedMemory | undefined): LayerRun[] {
+  const positions = (memory?.layer?.packs ?? []).map((pack, at) => {
+    const known = files.findIndex((file) => file.pack.digest === pack.digest);
+    return known < 0 ? files.push({ pack, path: memory?.packPaths[at] ?? "" }) - 1 : known;
+  });
+  return renumber(memory?.layer?.runs ?? [], positions);
+}
+
+const renumber = (runs: readonly LayerRun[], positions: readonly number[]): LayerRun[] =>
+  runs.map(({ page, count, pack, packPage }) => {
+    return { page, count, pack: positions[pack] ?? 0, packPage };
+  });
+
 /**
  * Saves a guest's memory as a layer. Flushes nothing; after a failure the caller removes `to`.
  * @throws Error, or the signal's reason
  */
 export async function writeLayer(input: LayerInput): Promise<MemoryLayer> {
-  const { from, dropped = new Uint8Array(), free = new Uint8Array() } = input;
-  const written = { runs: withoutFreePages(input.written.runs, free), read: input.written.read };
-  const full = await input.digests.describeFullMemory(from);
-  const unchanged = toPageTable(full.memoryPages, from.layer?.runs ?? []);
-  for (const { page, count } of written.runs) unchanged.fill(IN_FULL_MEMORY, page, page + count);
-  for (const marks of [dropped, free]) {
-    for (let page = 0; page < marks.length; page++)
-      if (marks[page]) unchanged[page] = IN_FULL_MEMORY;
-  }
-  const kept = choosePacks(from.layer?.packs ?? [], unchanged);
-  return compose({ ...input, full, written, unchanged, reused: keepPacks(from, kept) });
-}
-
-/**
- * Writes the memory `from` again, as a layer that links the packs of `earlier` wherever they have
- * the same pages. A node that has `earlier` then lacks only the index and one pack.
- * @throws Error when the two have different full files
- */
-export async function writeLayerAfter(
-  input: Target & { readonly from: SavedMemory; readonly earlier: SavedMemory },
-): Promise<MemoryLayer> {
-  const { from, earlier, digests } = input;
+  const { from, to, digests, signal } = input;
   const full = await digests.describeFullMemory(from);
-  if ((await digests.describeFullMemory(earlier)).fullDigest !== full.fullDigest) {
-    throw new Error("the two layers have different bases");
-  }
-  const unchanged = toPageTable(full.memoryPages, from.layer?.runs ?? []);
-  const kept = [...earlier.packPaths.keys()].slice(0, MAX_PACKS - 1);
-  const written = { runs: [], read: () => undefined };
-  return compose({ ...input, full, written, unchanged, reused: keepPacks(earlier, kept) });
-}
-
-/** Returns the positions of the packs to keep, the most used first. */
-function choosePacks(packs: readonly MemoryPack[], unchanged: PageTable): number[] {
-  if (packs.length === 0) return [];
-  const used = packs.map(({ pages }, position) => ({ position, pages, live: 0 }));
-  for (const { pack, count } of toRuns(unchanged)) {
-    const source = used[pack];
-    if (source !== undefined) source.live += count;
-  }
-  return used
-    .filter(({ pages, live }) => live >= Math.max(MIN_KEPT_PAGES, pages / 2))
-    .sort((a, b) => b.live - a.live)
-    .slice(0, MAX_KEPT_PACKS)
-    .map(({ position }) => position);
-}
-
-/**
- * Returns the memory with only the packs at these positions, and the full memory in place of the
- * others.
- */
-function keepPacks(memory: SavedMemory, positions: readonly number[]): SavedMemory {
-  const { fullPath, layer, packPaths } = memory;
-  if (layer === undefined) return memory;
-  const runs = layer.runs.flatMap(({ page, count, pack, packPage }) =>
-    positions.includes(pack) ? { page, count, pack: positions.indexOf(pack), packPage } : [],
-  );
-  const packs = positions.flatMap((at) => layer.packs[at] ?? []);
-  const paths = positions.flatMap((at) => packPaths[at] ?? []);
-  return { fullPath, layer: { ...layer, packs, runs }, packPaths: paths };
-}
-
-interface Composition extends Target {
-  readonly full: Omit<MemoryLayer, "packs" | "runs">;
-  readonly from: SavedMemory;
-  readonly written: WrittenMemory;
-  /** Where `from` has the pages that are not written. */
-  readonly unchanged: PageTable;
-  /** Has the packs that the new layer may link. */
-  readonly reused: SavedMemory;
-}
-
-async function compose(input: Composition): Promise<MemoryLayer> {
-  const { full, from, written, unchanged, reused, to, digests } = input;
-  const packs = [...(reused.layer?.packs ?? [])];
-  const linked = toRuns(unchanged).map(({ page, count, pack, packPage }) => {
-    const digest = from.layer?.packs[pack]?.digest;
-    return { page, count, pack: packs.findIndex((pack) => pack.digest === digest), packPage };
-  });
-  const table = toPageTable(
-    full.memoryPages,
-    linked.filter(({ pack }) => pack >= 0),
-  );
-  const beneath = toPageTable(full.memoryPages, reused.layer?.runs ?? []);
-  const path = join(to, NEW_PACK);
-  const pages = await withPages(from, unchanged, (readFrom) =>
-    withPages(reused, beneath, (readBeneath) => {
-      const candidates = [
-        ...written.runs.map(({ page, count }) => ({ page, count, read: written.read })),
-        ...linked.flatMap(({ page, count, pack }) =>
-          pack < 0 ? { page, count, read: readFrom } : [],
-        ),
-      ].sort((a, b) => a.page - b.page);
-      const pack = { path, position: packs.length, signal: input.signal };
-      return writePack(pack, candidates, { table: beneath, read: readBeneath }, table);
-    }),
-  );
-  if (pages > 0) packs.push({ digest: await digests.digestFile(path), pages });
-
-  // A pack may have no page left, and the new pack may equal a linked one.
-  const runs = toRuns(table);
-  const names = packs.map(({ digest }) => memoryPackName(digest));
-  const used = [...new Set(runs.map(({ pack }) => names.indexOf(names[pack] ?? "")))];
-  for (const position of used) {
-    const [source, target] = [reused.packPaths[position], join(to, names[position] ?? "")];
-    await (source === undefined ? rename(path, target) : linkOrCopy(source, target));
-  }
-  await rm(path, { force: true });
-  await linkOrCopy(from.fullPath, join(to, MEMORY_FILES.linkedFull));
-  const positions = names.map((name) => used.indexOf(names.indexOf(name)));
-  const layer: MemoryLayer = {
-    ...full,
-    packs: used.flatMap((position) => packs[position] ?? []),
-    runs: runs.map(({ page, count, pack, packPage }) => {
-      return { page, count, pack: positions[pack] ?? 0, packPage };
-    }),
+  const files: PackFile[] = [];
+  const origin = addPacks(files, from);
+  const originPacks = files.length;
+  const previous = addPacks(files, input.previous);
+  const table = toPageTable(full.memoryPages, origin);
+  const addPack = async (name: string, write: (pack: NewPack) => Promise<number>) => {
+    const path = join(to, name);
+    const pages = await write({ path, position: files.length, table, signal });
+    if (pages > 0)
+      files.push({ pack: { digest: await digests.digestFile(path), pages }, path, isNew: true });
   };
-  await writeIndex(to, layer);
-  return layer;
+  const earlier = [...files];
+  const paths = { fullPath: from.fullPath, packPaths: earlier.map(({ path }) => path) };
+  await withMemoryFiles(paths, async (readFrom) => {
+    const layers = { origin, previous, originPacks };
+    await addPack(NEW_PACKS.changed, (pack) => writeChanged(pack, input, layers, readFrom));
+    const copied = listCopied(earlier, table);
+    const read = readFrom(table);
+    const runs = copied.map(({ page, count }) => ({ page, count, read }));
+    if (runs.length > 0) await addPack(NEW_PACKS.copied, (pack) => writePack(pack, runs));
+  });
+  const layer = { ...full, ...(await placePacks(files, toRuns(table), to)) };
+  await linkOrCopy(from.fullPath, join(to, MEMORY_FILES.linkedFull));
+  const marked = input.isOfTemplate === true ? toTemplateLayer(layer) : layer;
+  await writeIndex(to, marked);
+  return marked;
 }
 
-/**
- * Writes the candidates that differ from the pages beneath them, and enters all into `table`.
- * @returns the number of pages written
- */
-async function writePack(
-  { path, position, signal }: { path: string; position: number; signal: AbortSignal | undefined },
-  candidates: readonly (PageRun & { readonly read: ReadPages })[],
-  beneath: { readonly table: PageTable; readonly read: ReadPages },
-  table: PageTable,
+interface EarlierLayers {
+  readonly origin: readonly LayerRun[];
+  readonly previous: readonly LayerRun[];
+  /** The positions below this number are those of the origin's packs. */
+  readonly originPacks: number;
+}
+
+/** Writes the pages that no earlier layer has. The pack's table begins as that of the origin. */
+function writeChanged(
+  pack: NewPack,
+  { written, dropped = new Uint8Array(), free = new Uint8Array() }: LayerInput,
+  { origin, previous, originPacks }: EarlierLayers,
+  readFrom: ReadFrom,
 ): Promise<number> {
-  const file = await open(path, "wx", LAYER_MODE);
-  try {
-    const buffer = Buffer.allocUnsafe(BATCH_PAGES * PAGE_BYTES);
-    const other = Buffer.allocUnsafe(buffer.length);
-    let pages = 0;
-    for (const batch of inBatches(candidates)) {
-      signal?.throwIfAborted();
-      let filled = 0;
-      for (const { page, count, read } of batch) {
-        const run = buffer.subarray(filled, filled + count * PAGE_BYTES);
-        read(page, run);
-        beneath.read(page, other.subarray(0, run.length));
-        for (let at = 0; at < count; at++) {
-          const [start, end] = [at * PAGE_BYTES, (at + 1) * PAGE_BYTES];
-          if (run.compare(other, start, end, start, end) === 0) {
-            table[page + at] = beneath.table[page + at] ?? IN_FULL_MEMORY;
-            continue;
-          }
-          // Closes the gaps that equal pages have left.
-          if (run.byteOffset + start !== buffer.byteOffset + filled)
-            run.copy(buffer, filled, start, end);
-          filled += PAGE_BYTES;
-          table[page + at] = toLocation(position, pages++);
-        }
-      }
-      // Unlike `write`, this fails on a full disk instead of writing a part.
-      await (filled > 0 ? file.appendFile(buffer.subarray(0, filled)) : nextTurn());
-    }
-    return pages;
-  } finally {
-    await file.close();
+  const { table } = pack;
+  const states = [previous, origin, []].map((runs) => {
+    const table = toPageTable(pack.table.length, runs);
+    return { table, read: readFrom(table) };
+  });
+  const unused = filterPages(origin, (page) => Boolean(dropped[page] || free[page]));
+  for (const { page, count } of [...written.runs, ...unused])
+    table.fill(IN_FULL_MEMORY, page, page + count);
+  // The previous save may have copied unwritten pages, which must not be copied at every save.
+  const moved = filterPages(
+    previous.filter((run) => run.pack >= originPacks),
+    (page) => table[page] !== IN_FULL_MEMORY,
+  );
+  const readOrigin = readFrom(table);
+  const runs = [
+    ...filterPages(written.runs, (page) => !free[page]).map(({ page, count }) => {
+      return { page, count, read: written.read };
+    }),
+    ...moved.map(({ page, count }) => ({ page, count, read: readOrigin })),
+  ].sort((a, b) => a.page - b.page);
+  return writePack(pack, runs, states);
+}
+
+/** Lists the pages that lie in those earlier packs which the new layer does not link. */
+function listCopied(earlier: readonly PackFile[], table: PageTable): LayerRun[] {
+  const runs = toRuns(table);
+  const uses = earlier.map(({ pack }) => ({ pack, usedPages: 0 }));
+  for (const { pack, count } of runs) {
+    const use = uses[pack];
+    if (use !== undefined) use.usedPages += count;
   }
+  const kept = chooseKeptPacks(uses);
+  const isCopied = uses.map((use) => !kept.includes(use));
+  return runs.filter(({ pack }) => isCopied[pack]);
+}
+
+/** Gives the packs that have pages of the layer their names in the folder. */
+async function placePacks(files: readonly PackFile[], runs: readonly LayerRun[], to: string) {
+  const used = new Set(runs.map(({ pack }) => pack));
+  // A new pack may equal an earlier pack.
+  const packs = new Map<string, MemoryPack>();
+  for (const [position, { pack, path, isNew = false }] of files.entries()) {
+    if (!used.has(position) || packs.has(pack.digest)) continue;
+    packs.set(pack.digest, pack);
+    await (isNew ? rename : linkOrCopy)(path, join(to, memoryPackName(pack.digest)));
+  }
+  for (const name of Object.values(NEW_PACKS)) await rm(join(to, name), { force: true });
+  const digests = [...packs.keys()];
+  const positions = files.map(({ pack }) => digests.indexOf(pack.digest));
+  return { packs: [...packs.values()], runs: renumber(runs, positions) };
 }

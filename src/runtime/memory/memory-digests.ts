@@ -3,7 +3,7 @@ import { stat } from "node:fs/promises";
 import { DamagedFile, readingFile, type ReadManifest } from "../../domain/index.ts";
 import { readManifest as readManifestHere } from "../../system/bulk/file-manifest.ts";
 import type { DigestCache } from "./digest-cache.ts";
-import { PAGE_BYTES, type MemoryLayer, type SavedMemory } from "./saved-memory.ts";
+import { PAGE_BYTES, type MemoryLayer, type MemoryPack, type SavedMemory } from "./saved-memory.ts";
 
 /** Up to this size a file is hashed at each use, which takes less than a thread needs to start. */
 const SMALL_BYTES = 16 * 1_048_576;
@@ -27,8 +27,15 @@ async function readStamp(path: string): Promise<Stamped> {
 export class MemoryDigests {
   readonly #readManifest: ReadManifest;
   readonly #cache: Pick<DigestCache, "get">;
+  readonly #repair: (digest: string) => Promise<void>;
 
-  constructor(readManifest: ReadManifest, cache: Pick<DigestCache, "get">) {
+  /** @param repair tries to give the stored files with that digest their content back */
+  constructor(
+    readManifest: ReadManifest,
+    cache: Pick<DigestCache, "get">,
+    repair: (digest: string) => Promise<void> = async () => undefined,
+  ) {
+    this.#repair = repair;
     this.#readManifest = readManifest;
     this.#cache = cache;
   }
@@ -39,14 +46,30 @@ export class MemoryDigests {
   async verify(memory: SavedMemory): Promise<void> {
     const { layer, packPaths } = memory;
     if (layer === undefined) return;
-    const packs = layer.packs.map(async ({ digest, pages }, at) => {
-      const file = await readStamp(packPaths[at] ?? "");
-      const isIntact =
-        file.bytes === pages * PAGE_BYTES &&
-        (await readingFile(file.path, () => this.#digest(file, PACK_TRUSTED_MS))) === digest;
-      if (!isIntact) throw new DamagedFile(file.path, "is damaged: it does not match its digest");
+    await Promise.all([
+      this.#withRepair(layer.fullDigest, () => this.describeFullMemory(memory)),
+      ...layer.packs.map((pack, at) =>
+        this.#withRepair(pack.digest, () => this.verifyPack(pack, packPaths[at] ?? "")),
+      ),
+    ]);
+  }
+
+  async #withRepair(digest: string, check: () => Promise<unknown>): Promise<void> {
+    await check().catch(async (error: unknown) => {
+      if (!(error instanceof DamagedFile)) throw error;
+      await this.#repair(digest);
+      await check();
     });
-    await Promise.all([this.describeFullMemory(memory), ...packs]);
+  }
+
+  /** @throws DamagedFile */
+  async verifyPack({ digest, pages, isOfTemplate }: MemoryPack, path: string): Promise<void> {
+    const file = await readingFile(path, readStamp);
+    // As for a full memory, the starts of a template rely on the scrub.
+    const read = () =>
+      isOfTemplate ? this.#digestOnce(file) : this.#digest(file, PACK_TRUSTED_MS);
+    if (file.bytes === pages * PAGE_BYTES && (await readingFile(path, read)) === digest) return;
+    throw new DamagedFile(path, "is damaged: it does not match its digest");
   }
 
   /**
@@ -74,6 +97,10 @@ export class MemoryDigests {
   /** Returns the digest of a pack or full memory. */
   async digestFile(path: string): Promise<string> {
     return this.#digest(await readStamp(path), Infinity);
+  }
+
+  #digestOnce({ path, stamp }: Stamped): Promise<string> {
+    return this.#cache.get(stamp, Infinity, async () => (await this.#readManifest(path)).digest);
   }
 
   /** @param recorded the digest that a layer has recorded for the file's present stamp */

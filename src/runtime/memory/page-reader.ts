@@ -21,16 +21,18 @@ export function readExactly(fd: number, into: Buffer, position: number): void {
   }
 }
 
-/** Gives `work` a function that reads each page from its location in `table`. */
-export async function withPages<T>(
+/** Returns a function that reads each page from its location in the table. */
+export type ReadFrom = (table: PageTable) => ReadPages;
+
+/** Keeps the memory's files open during the work. */
+export async function withMemoryFiles<T>(
   { fullPath, packPaths }: SavedMemory,
-  table: PageTable,
-  work: (read: ReadPages) => Promise<T>,
+  work: (readFrom: ReadFrom) => Promise<T>,
 ): Promise<T> {
   const files: FileHandle[] = [];
   try {
     for (const path of [fullPath, ...packPaths]) files.push(await open(path, "r"));
-    return await work((first, into) => {
+    return await work((table) => (first, into) => {
       for (let done = 0, total = into.length / PAGE_BYTES; done < total;) {
         const page = first + done;
         const location = table[page] ?? IN_FULL_MEMORY;

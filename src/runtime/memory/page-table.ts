@@ -3,7 +3,8 @@ import type { LayerRun } from "./saved-memory.ts";
 
 /** The location of every page that is in the full memory. */
 export const IN_FULL_MEMORY = 0;
-const PACK_PAGES = 2 ** 28;
+/** Leaves numbers for 31 packs: those of two layers, and the new packs of a third. */
+const PACK_PAGES = 2 ** 27;
 
 /** Pages that follow each other in a pack have locations that follow each other. */
 export const toLocation = (pack: number, packPage: number): number =>
@@ -37,10 +38,12 @@ export function toRuns(table: PageTable): LayerRun[] {
   const runs: LayerRun[] = [];
   for (let page = 0; page < table.length;) {
     const location = table[page] ?? IN_FULL_MEMORY;
-    const count = countAdjacent(table, page, table.length - page);
-    if (location !== IN_FULL_MEMORY) {
-      runs.push({ page, count, pack: packAt(location), packPage: packPageAt(location) });
+    if (location === IN_FULL_MEMORY) {
+      page++;
+      continue;
     }
+    const count = countAdjacent(table, page, table.length - page);
+    runs.push({ page, count, pack: packAt(location), packPage: packPageAt(location) });
     page += count;
   }
   return runs;

@@ -6,8 +6,9 @@
  */
 import { hash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
+import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { LRUCache } from "lru-cache";
 import { z } from "zod";
 import {
   DamagedFile,
@@ -39,6 +40,8 @@ export const isMemoryPackName = (name: string): boolean => name.startsWith(PACK_
 export interface MemoryPack {
   readonly digest: string;
   readonly pages: number;
+  /** Its space is that of a template, and counts for no sandbox or snapshot that links it. */
+  readonly isOfTemplate?: true;
 }
 
 export interface PageRun {
@@ -65,13 +68,18 @@ export interface MemoryLayer {
 
 export interface SavedMemory {
   readonly fullPath: string;
-  /** Absent for a guest that has booted. */
+  /** Absent for a guest that has booted, unless it is that of a base snapshot. */
   readonly layer?: MemoryLayer;
   /** In the order of `layer.packs`. */
   readonly packPaths: readonly string[];
 }
 
 const digestSchema = z.string().regex(/^sha256:[0-9a-f]{64}$/);
+const packSchema = z.object({
+  digest: digestSchema,
+  pages: z.int().positive(),
+  of_template: z.literal(true).optional(),
+});
 const indexSchema = z.object({
   format: z.literal(1),
   base: digestSchema,
@@ -80,7 +88,7 @@ const indexSchema = z.object({
     .int()
     .positive()
     .max(2 ** 28),
-  packs: z.array(z.object({ digest: digestSchema, pages: z.int().positive() })).max(MAX_PACKS),
+  packs: z.array(packSchema).max(MAX_PACKS),
   /** Four numbers for each run, in the order of `LayerRun`'s fields. */
   runs: z.array(z.int().nonnegative()),
 });
@@ -92,7 +100,9 @@ export function encodeLayer(layer: MemoryLayer): string {
     base: layer.fullDigest,
     base_stamp: layer.fullStamp,
     memory_pages: layer.memoryPages,
-    packs: layer.packs.map(({ digest, pages }) => ({ digest, pages })),
+    packs: layer.packs.map(({ digest, pages, isOfTemplate }) => {
+      return { digest, pages, of_template: isOfTemplate };
+    }),
     runs: layer.runs.flatMap(({ page, count, pack, packPage }) => [page, count, pack, packPage]),
   } satisfies z.infer<typeof indexSchema>);
   return `${json}\n${hash("sha256", json)}\n`;
@@ -105,7 +115,10 @@ export function decodeLayer(text: string, path: string = MEMORY_FILES.index): Me
     throw new DamagedFile(path, "is damaged: it does not match its checksum");
   }
   const index = indexSchema.parse(JSON.parse(json));
-  const { packs, memory_pages: memoryPages } = index;
+  const { memory_pages: memoryPages } = index;
+  const packs = index.packs.map(({ digest, pages, of_template }): MemoryPack => {
+    return { digest, pages, ...(of_template && { isOfTemplate: true }) };
+  });
   const runs: LayerRun[] = [];
   for (let at = 0, end = 0; at < index.runs.length; at += 4) {
     const [page = 0, count = 0, pack = 0, packPage = Infinity] = index.runs.slice(at, at + 4);
@@ -119,8 +132,27 @@ export function decodeLayer(text: string, path: string = MEMORY_FILES.index): Me
   return { fullDigest: index.base, fullStamp: index.base_stamp, memoryPages, packs, runs };
 }
 
+/** False for a full memory, and for the empty layer of a base snapshot. */
+export const hasPacks = (memory: SavedMemory): memory is Required<SavedMemory> =>
+  memory.packPaths.length > 0;
+
+export const toTemplateLayer = (layer: MemoryLayer): MemoryLayer => ({
+  ...layer,
+  packs: layer.packs.map((pack) => ({ ...pack, isOfTemplate: true })),
+});
+
+/** Lists the names of the packs that belong to a template. */
+export const listTemplatePacks = ({ layer }: Pick<SavedMemory, "layer">): string[] =>
+  layer?.packs.flatMap((pack) => (pack.isOfTemplate ? memoryPackName(pack.digest) : [])) ?? [];
+
 export const writeIndex = (dir: string, layer: MemoryLayer): Promise<void> =>
   writeFile(join(dir, MEMORY_FILES.index), encodeLayer(layer), { mode: LAYER_MODE, flag: "wx" });
+
+/** By the index's text. Each start of a template reads the same index several times. */
+const decodedLayers = new LRUCache<string, MemoryLayer>({
+  maxSize: 1_048_576,
+  sizeCalculation: (_layer, text) => text.length,
+});
 
 /**
  * Reads which files make up the memory in a folder. `MemoryDigests.verify` checks their content.
@@ -140,9 +172,18 @@ export async function readSavedMemory(
     throw toDamagedFile(index, error);
   });
   if (text === undefined) return { fullPath: path(MEMORY_FILES.full), packPaths: [] };
-  const layer = decodeLayer(text, index);
+  const layer = decodedLayers.get(text) ?? decodeLayer(text, index);
+  decodedLayers.set(text, layer);
   const packPaths = layer.packs.map(({ digest }) => path(memoryPackName(digest)));
   return { fullPath: path(MEMORY_FILES.linkedFull), layer, packPaths };
+}
+
+/** Marks the packs in a folder that nothing else uses yet as those of a template. */
+export async function markTemplateLayer(dir: string): Promise<void> {
+  const { layer } = await readSavedMemory(dir);
+  if (layer === undefined) return;
+  await rm(join(dir, MEMORY_FILES.index));
+  await writeIndex(dir, toTemplateLayer(layer));
 }
 
 /**
@@ -166,10 +207,15 @@ export const listMemoryContent = ({ fullPath, layer, packPaths }: SavedMemory): 
       ];
 
 /** Says how a file of a saved state travels best. */
-export const describeStateFile = (dir: string, name: string, prefix = ""): SandboxFile => ({
+export const describeStateFile = (
+  { dir, memory }: { readonly dir: string; readonly memory: SavedMemory },
+  name: string,
+  prefix = "",
+): SandboxFile => ({
   name: prefix + name,
   path: join(dir, name),
   // A guest that has booted has left a full file, which no other node is known to have.
   isFullMemory: name === MEMORY_FILES.linkedFull,
   ...(isMemoryPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
+  ...(listTemplatePacks(memory).includes(name) && { isOfTemplate: true }),
 });

@@ -96,6 +96,8 @@ export interface VmOptions extends VmNetwork {
   readonly syncsDisk?: boolean;
   /** At most as many as the machine has drives for them. */
   readonly volumes?: readonly Drive[];
+  /** The console of a restored guest is read, as that of a booting guest always is. */
+  readonly hasConsole?: boolean | undefined;
   readonly start:
     | {
         readonly boot: {
@@ -225,14 +227,16 @@ export function vmArguments(vm: VmOptions): string[] {
               ...(vm.start.boot.parameters ?? []),
             ),
           ],
-          ...["-chardev", `socket,id=console,fd=${VM_FDS.console}`],
         ]
       : [
           // The state of a running guest must not run before it is told to.
           ...["-S", "-incoming", "defer"],
-          // Bounded, so that a sandbox cannot fill the host's disk with its console output.
-          ...["-chardev", "ringbuf,id=console,size=65536"],
         ]),
+    "-chardev",
+    vm.start !== "incoming" || vm.hasConsole === true
+      ? `socket,id=console,fd=${VM_FDS.console}`
+      : // Bounded, so that a sandbox cannot fill the host's disk with its console output.
+        "ringbuf,id=console,size=65536",
     ...["-serial", "chardev:console"],
   ];
   let places = 0;

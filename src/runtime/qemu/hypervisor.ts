@@ -20,7 +20,7 @@ import type { GuestAssets } from "../guest/guest-assets.ts";
 import { BASE_PARAMETER, SUBNET_PARAMETER } from "../guest/guest-init.ts";
 import { assertKernelFits } from "../guest/kernel-memory.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
-import { readSavedMemory } from "../memory/saved-memory.ts";
+import { hasPacks, readSavedMemory } from "../memory/saved-memory.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import { NodeRules, type ProxyAddress } from "../network/node-rules.ts";
 import { toMemoryLimitMib } from "../vm/cgroups/cgroup-settings.ts";
@@ -198,15 +198,16 @@ export class QemuHypervisor implements Hypervisor {
     const { extra: saved } = snapshot.versions;
     versions.assertFits(saved);
     const memory = await readSavedMemory(snapshot.dir);
+    const savedDisk = config.disk ?? snapshotDisk(snapshot.dir);
     await Promise.all([
       this.memoryDigests.verify(memory),
       this.format.assertHeaders(snapshot.dir),
-      this.layeredDisks.check(snapshotDisk(snapshot.dir)),
+      this.layeredDisks.check(savedDisk),
     ]);
-    if (memory.layer !== undefined) await writePlan(dir, memory.layer.runs);
+    if (hasPacks(memory)) await writePlan(dir, memory.layer.runs);
     const disk = await this.#createDisk(
       dir,
-      snapshotDisk(snapshot.dir),
+      savedDisk,
       record.diskBytes,
       config.isOwnState !== true,
     );
@@ -232,7 +233,7 @@ export class QemuHypervisor implements Hypervisor {
       changesRootfs: config.changesRootfs,
       disks: this.#deps.disks,
       guestPorts: config.guestPorts,
-
+      hasConsole: config.hasConsole,
       start: "incoming",
     };
     const state = join(snapshot.dir, VM_FILES.state);
@@ -343,12 +344,12 @@ export class QemuHypervisor implements Hypervisor {
 
   flatten: Hypervisor["flatten"] = async (input, signal) => {
     const { readManifest } = this.layeredDisks.deps;
-    const deps = { ...(await this.#replayDeps()), readManifest, digests: this.memoryDigests };
+    const deps = { ...(await this.#replayDeps()), readManifest };
     return flattenDisk(input, { ...deps, copyRootfs: this.#deps.copyRootfs }, signal);
   };
 
   flattenChanges: Hypervisor["flattenChanges"] = async (input, signal) =>
-    flattenChanges(input, { ...(await this.#replayDeps()), digests: this.memoryDigests }, signal);
+    flattenChanges(input, await this.#replayDeps(), signal);
 
   repairVolume(path: string, signal: AbortSignal): Promise<void> {
     return repairImage(this.layeredDisks, path, () => this.#replayDeps(), signal);

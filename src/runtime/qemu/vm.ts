@@ -9,6 +9,7 @@ import {
   type SandboxLimits,
 } from "../../domain/index.ts";
 import type { ProcessId } from "../../system/processes/process-id.ts";
+import type { DiskContent } from "../disk/layered-disks.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
 import type {
   BootedVm,
@@ -66,6 +67,7 @@ export class QemuVm implements Vm {
   readonly subnet: string | undefined;
   readonly drives: VmDrives;
   protected readonly filter: VmFilter;
+  readonly #content: DiskContent;
   #isSaving = false;
 
   constructor(
@@ -81,6 +83,7 @@ export class QemuVm implements Vm {
     this.qmp = qmp;
     this.clock = clock;
     this.id = id;
+    this.#content = layeredDisks.deps.content;
     this.drives = new LiveDrives({ qmp, vm: this, disks: layeredDisks, clock });
     qmp.onEvent(({ event, data }) => {
       if (event === "BLOCK_IO_ERROR" && data["action"] === "stop") this.isDiskFull = true;
@@ -130,27 +133,22 @@ export class QemuVm implements Vm {
   }
 
   async save(options: SaveOptions): Promise<SaveTimings> {
-    const { to, signal, onStep } = options;
     // After a restart of the daemon, a save can come before the first connection to the agent.
     await unblockOutput(this.qmp, this.dir);
 
-    onStep("saving the pages that the guest has changed");
+    options.onStep("saving the pages that the guest has changed");
     return freeze({
+      ...options,
       qmp: this.qmp,
       pid: this.id.pid,
       vmDir: this.dir,
-      digests: options.digests,
+      content: this.#content,
       beforePause: async () => {
         const { kernelNote } = await options.beforeSuspend();
         this.#isSaving = true;
         return { kernelNote, switchDisks: await this.drives.prepareSwitch(options.disks) };
       },
-      hold: options.hold,
-      onStep,
-      to,
       clock: this.clock,
-      signal,
-      staySuspended: options.staySuspended,
     }).finally(() => (this.#isSaving = false));
   }
 
@@ -235,12 +233,14 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
       VM_FILES.qmp,
       VM_FILES.agent,
       VM_FILES.incoming,
+      VM_FILES.plan,
+      VM_FILES.scratch,
       ...Object.values(BOOT_FILES),
       CONTROL_SOCKET,
       REQUESTS_SOCKET,
       DISK_SOCKET,
     ]) {
-      await rm(join(this.dir, name), { force: true });
+      await rm(join(this.dir, name), { recursive: true, force: true });
     }
   }
 

@@ -8,6 +8,8 @@ import {
   assertCapability,
   ChangeSource,
   surveyDriver,
+  type DriverBases,
+  type DriverLayers,
   type DriverMoves,
   type DriverSandbox,
   type DriverSleep,
@@ -51,10 +53,12 @@ type OfNode =
   | "reap";
 
 export interface VmDriver extends Required<
-  Omit<RuntimeDriver, OfNode | "guest" | "moves" | "listUnfiltered">
+  Omit<RuntimeDriver, OfNode | "guest" | "moves" | "bases" | "layers" | "listUnfiltered">
 > {
   readonly moves: Required<DriverMoves>;
   readonly sleep: Required<DriverSleep>;
+  readonly bases: Pick<DriverBases, "list" | "adopt" | "collect">;
+  readonly layers: Omit<DriverLayers, "onDamage">;
   guest(sandboxId: string): Promise<AgentClient>;
   /** Finds the entry that `list` would have for the sandbox. */
   findRunning(sandboxId: string): Promise<DriverSandbox | undefined>;
@@ -68,8 +72,6 @@ export interface VmDriver extends Required<
   /** Whether the process is the VM of one of this worker's sandboxes. */
   hasVm(pid: number): boolean;
   dropWarmVms(snapshotDir: string): Promise<void>;
-  /** Removes the base snapshots that nothing has used lately. */
-  collectBases(): Promise<void>;
 }
 
 export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDriver {
@@ -103,6 +105,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     volumes: createLiveVolumes(vms),
     disks: vms.disks,
     layers: createDriverLayers(vms),
+    bases: starts.bases,
 
     restore: (input, options) =>
       vms.startChanges.during(input.sandboxId, () => starts.restore(input, options)),
@@ -111,7 +114,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     warm: starts.warm,
     prepareBase: starts.prepareBase,
     keepRestartBase: (input, options) => keepRestartBase(vms, starts.bases, input, options),
-    snapshotSandbox: (input, options) => snapshotSandbox(vms, input, options),
+    snapshotSandbox: (input, options) => snapshotSandbox(vms, starts.bases, input, options),
     snapshotDisk: (input, options) => snapshotSandboxDisk(vms, starts.bases, input, options),
     rollback: (input, options) => rollBack(vms, input, options),
     fork: (input, { signal } = {}) => forkGuest(vms, starts, input, { signal: vms.until(signal) }),
@@ -244,7 +247,6 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     adoptSleepers: (ids) => sleep.adoptAll(ids),
     hasVm: (pid) => running.known().some((id) => running.get(id)?.pid === pid),
     dropWarmVms: (dir) => starts.pool.drop(dir),
-    collectBases: () => starts.bases.collect(),
     async close({ keepSandboxes }) {
       const reason = new AppError("daemon_draining", "the runtime driver is closed");
       vms.closing.abort(reason);

@@ -46,6 +46,8 @@ export interface MachineConfig {
   readonly subnet?: string;
   /** The part of the machine that the guest uses. Absent if that is all of it. */
   readonly online?: GuestSize;
+  /** The largest size of a guest that has started on a base snapshot with a larger machine. */
+  readonly sizeLimit?: GuestSize;
 }
 
 export interface SnapshotRecord {
@@ -200,6 +202,10 @@ export interface RestoreConfig {
   readonly record: SnapshotRecord;
   /** The snapshot is the sandbox's own saved state, so all of its disk counts for the sandbox. */
   readonly isOwnState?: boolean;
+  /** Takes the place of the snapshot's disk. */
+  readonly disk?: DiskLocation | undefined;
+  /** The guest's console goes to `VmProcess.console`, which the caller reads. */
+  readonly hasConsole?: boolean;
   /** Allows the use of `PreparedVm.rootDrive`. */
   readonly changesRootfs?: boolean;
   readonly network: NetworkPolicy;
@@ -249,6 +255,10 @@ export interface SaveOptions {
   readonly digests: MemoryDigests;
   /** Leaves the guest suspended once its state is captured. */
   readonly staySuspended: boolean;
+  /** The memory's space is that of a template. */
+  readonly isOfTemplate?: boolean;
+  /** The VM keeps the saved pages for its next save, because the caller does not. */
+  readonly keepsPacks?: boolean;
   /**
    * Called before the last preparations for the suspension.
    * @returns where the guest's kernel describes its memory; without that, free pages may be saved
@@ -367,6 +377,8 @@ export interface OwnVm extends Vm {
   forwardedPorts(guestPorts: readonly number[]): Promise<PortMap>;
   /** Ends the process, and closes the connection. */
   kill(): Promise<void>;
+  /** Removes what only the killed process needed from its folder. */
+  removeRuntimeFiles(): Promise<void>;
 }
 
 export interface BootedVm extends OwnVm {
@@ -379,8 +391,6 @@ export interface BootedVm extends OwnVm {
    * @throws AppError snapshot_failed
    */
   saveInPlace(hold: SaveHold, signal: AbortSignal): Promise<void>;
-  /** Removes what only the killed process needed from its folder. */
-  removeRuntimeFiles(): Promise<void>;
 }
 
 /** The guest must have no driver for the drive during these calls. */

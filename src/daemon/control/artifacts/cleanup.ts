@@ -21,9 +21,6 @@ import {
   type ExceptReference,
   type GcStep,
   type KeyedLock,
-  attemptAt,
-  wantedGeneration,
-  type Catalog,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "../disk/pins.ts";
@@ -31,7 +28,6 @@ import type { GraceTimes } from "./grace-times.ts";
 import type { ArtifactHolds } from "./holds.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
 
 export interface CleanupDeps extends NodeDeps<
   "clock" | "log" | "catalog" | "records" | "facts" | "store"
@@ -107,36 +103,6 @@ export interface Cleanup {
   undelete(artifactId: string): Promise<ArtifactRecord>;
 }
 
-interface SharedBootUseDeps {
-  readonly catalog: Pick<Catalog, "get">;
-  readonly records: Pick<Records, "get">;
-  readonly nodes: Pick<Nodes, "get">;
-}
-
-/** Phases of a replica that needs no full memory from another node, or no longer. */
-const SERVED_PHASES: readonly string[] = ["SNAPSHOTTING", "READY", "FAILED"];
-
-/**
- * Finds the use of an artifact that carries a template's full memory to other nodes. The artifact
- * is in use while a node that is up has still to make that replica.
- */
-function listSharedBootUses(
-  { catalog, records, nodes }: SharedBootUseDeps,
-  { base_of }: Pick<ArtifactRecord, "base_of"> = {},
-): ArtifactReference[] {
-  if (base_of === undefined) return [];
-  const { template_id: id, generation } = base_of;
-  const template = records.get("template", id);
-  if (template === undefined || ["DELETING", "FAILED"].includes(template.status)) return [];
-  const waiting = template.desired_nodes.find((nodeId) => {
-    const { phase = "" } = attemptAt(catalog.get(nodeId, "replica", id)?.value, generation) ?? {};
-    const isWanted = wantedGeneration(template, nodeId) === generation;
-    return isWanted && !SERVED_PHASES.includes(phase) && nodes.get(nodeId)?.healthy === true;
-  });
-  if (waiting === undefined) return [];
-  return [{ kind: "template", id, status: template.status, why: `${waiting} awaits its memory` }];
-}
-
 export function createCleanup(deps: CleanupDeps): Cleanup {
   const { catalog, records, facts, store, clock, log } = deps;
   const self = facts.nodeId;
@@ -166,12 +132,9 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     references: [
       ...found,
       ...listReaders(artifact.artifact_id),
-      ...listSharedBootUses(deps, artifact),
       // Other nodes do not know a hold, and would mark the artifact again after each objection.
       ...(artifact.status === "CLEANUP_PENDING" ? listHolds(artifact.artifact_id) : []),
     ],
-    // Replicas have links to the files of a full memory, and any of them can publish these again.
-    isUrgent: artifact.base_of !== undefined,
     isBuilding: artifact.builder !== undefined && deps.isBuilding(artifact.builder),
     holders: listHolders(artifact.artifact_id),
     nowSeconds: Math.floor(clock.now() / 1_000),
@@ -218,11 +181,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
       if (value?.artifact_id === artifactId && value.phase !== "FAILED")
         return `the replica of ${id} is made from it`;
     }
-    const [reference] = [
-      ...referencesTo(artifactId, referring()),
-      ...listReaders(artifactId),
-      ...listSharedBootUses(deps, records.get("artifact", artifactId)),
-    ];
+    const [reference] = [...referencesTo(artifactId, referring()), ...listReaders(artifactId)];
     if (reference === undefined) return whyKept(artifactId);
     return `${reference.kind} ${reference.id} refers to it`;
   };

@@ -1,16 +1,22 @@
 /** Keeps the files of a backup's volumes or sandboxes in the scratch folder while it is read. */
+import { rm } from "node:fs/promises";
 import { isAppError, type AppError, type BundleFile } from "../../../domain/index.ts";
 import { NOWHERE } from "../bundles/read.ts";
 import { ScratchFiles } from "../bundles/scratch.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Reservation, Space } from "../disk/space.ts";
 import type { OnOwnFile } from "./read-own-files.ts";
+import { linkStored, type StoredCopyDeps } from "./stored-copies.ts";
 
-export interface OwnFileDeps extends NodeDeps<"random" | "store"> {
+/** A layer never changes, so its owners may share one file. */
+type OwnFile = BundleFile & { readonly is_layer?: boolean | undefined };
+
+export interface OwnFileDeps extends StoredCopyDeps, NodeDeps<"random" | "store"> {
   readonly space: Pick<Space, "reserve">;
 }
 
 interface Staged {
+  readonly files: readonly OwnFile[];
   /** One for each file, because only one file is open at a time. */
   readonly scratches: ScratchFiles[];
   readonly paths: string[];
@@ -33,7 +39,7 @@ export class OwnFiles<Owner> {
    */
   async begin(
     owner: Owner,
-    files: readonly BundleFile[],
+    files: readonly OwnFile[],
     assertWanted: () => Promise<void>,
   ): Promise<OnOwnFile> {
     const { space, store, random } = this.#deps;
@@ -46,7 +52,7 @@ export class OwnFiles<Owner> {
       this.#refusals.set(owner, refusal);
       return async () => NOWHERE;
     }
-    const staged: Staged = { scratches: [], paths: [] };
+    const staged: Staged = { files, scratches: [], paths: [] };
     this.#staged.set(owner, staged);
     return async (file, chunks) => {
       await this.#closeFile();
@@ -78,10 +84,19 @@ export class OwnFiles<Owner> {
   async use<T>(owner: Owner, work: (paths: readonly string[]) => Promise<T>): Promise<T> {
     const refusal = this.#refusals.get(owner);
     if (refusal !== undefined) throw refusal;
-    const { paths = [], scratches = [] } = this.#staged.get(owner) ?? {};
+    const { files = [], paths = [], scratches = [] } = this.#staged.get(owner) ?? {};
+    const toLink = (path: string) => `${path}.link`;
     try {
-      return await work(paths);
+      const chosen = [];
+      for (const [at, path] of paths.entries()) {
+        const { digest = "", is_layer } = files[at] ?? {};
+        const isLinked = is_layer === true && (await linkStored(this.#deps, digest, toLink(path)));
+        if (is_layer === true && !isLinked) await this.#deps.content.add({ path, digest });
+        chosen.push(isLinked ? toLink(path) : path);
+      }
+      return await work(chosen);
     } finally {
+      for (const path of paths) await rm(toLink(path), { force: true });
       for (const scratch of scratches) await scratch.drop();
     }
   }

@@ -51,8 +51,11 @@ import {
 import { type OnOwnFile, readOwnFiles } from "./read-own-files.ts";
 import { parseLine } from "./record-lines.ts";
 import {
+  BASE,
   COMMIT,
   SANDBOX,
+  SNAPSHOT,
+  baseSchema,
   commitSchema,
   type SavedSandbox,
   savedSandboxSchema,
@@ -74,6 +77,9 @@ export interface Backup {
   readonly usage: { readonly rows: number; readonly members: readonly Buffer[] };
   /** Templates and snapshots with files. Others may share their root filesystems. */
   readonly manifests: readonly BundleManifest[];
+  /** Ids of those snapshots whose files came by their digests. */
+  readonly layered: ReadonlySet<string>;
+  readonly bases: readonly z.infer<typeof baseSchema>[];
   /** Where the chunks are that a file came without. Files count as `OnFile` was called. */
   readonly origins: ChunkOrigins;
   readonly volumes: readonly SavedVolume[];
@@ -162,7 +168,7 @@ async function readMembers(
   const records = emptyBackup();
   const usage = { rows: 0, members: [] as Buffer[] };
   const last = [
-    ...(header.version >= BACKUP_VERSIONS.withSandboxes ? [COMMIT, SANDBOX] : []),
+    ...(header.version >= BACKUP_VERSIONS.withSandboxes ? [SNAPSHOT, COMMIT, SANDBOX, BASE] : []),
     ...(header.has_volumes ? [VOLUME] : []),
     END,
   ];
@@ -209,6 +215,19 @@ async function readMembers(
       digests.add(file.digest);
     }
   };
+  const layered = new Set<string>();
+  const readSnapshot = async (text: Buffer) => {
+    const manifest = parseBundleManifest(text, { isLayered: true });
+    await readByDigest(manifest.files);
+    manifests.push(manifest);
+    layered.add(manifest.template.template_id);
+  };
+  const bases: z.infer<typeof baseSchema>[] = [];
+  const readBase = async (text: Buffer) => {
+    const base = checked(baseSchema, parseJson(text.toString(), BASE), BASE);
+    await readByDigest(base.files);
+    bases.push(base);
+  };
   const commits = new Set<string>();
   const readCommit = async (text: Buffer) => {
     const { template_id, files } = checked(
@@ -233,6 +252,13 @@ async function readMembers(
     const onLayer = await onOwn.volume(saved);
     if (await readOwnFiles(input, listLayerFiles(saved), onLayer)) volumes.push(saved);
   };
+  const readers = new Map([
+    [SNAPSHOT, readSnapshot],
+    [COMMIT, readCommit],
+    [SANDBOX, readSandbox],
+    [BASE, readBase],
+    [VOLUME, readVolume],
+  ]);
   for (; member.name !== END; member = await members.next([MANIFEST, ...last], TEXT)) {
     if (member.name === MANIFEST) {
       await readTemplate(parseBundleManifest(member.bytes));
@@ -240,12 +266,23 @@ async function readMembers(
     }
     total += member.bytes.length;
     if (total > RECORDS_BYTES) throw invalid(`its records exceed ${RECORDS_BYTES} bytes`);
-    if (member.name === COMMIT) await readCommit(member.bytes);
-    else await (member.name === SANDBOX ? readSandbox : readVolume)(member.bytes);
+    await readers.get(member.name)?.(member.bytes);
   }
   const gaps = checked(backupEndSchema, parseJson(member.bytes.toString(), END), END);
   await readEnd(input, BACKUP_SUM, sum);
-  return { header, records, usage, manifests, origins, volumes, sandboxes, commits, gaps };
+  return {
+    header,
+    records,
+    usage,
+    manifests,
+    layered,
+    bases,
+    origins,
+    volumes,
+    sandboxes,
+    commits,
+    gaps,
+  };
 }
 
 /**

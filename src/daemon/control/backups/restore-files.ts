@@ -12,7 +12,7 @@ import { assertRunnable, installSnapshot, type ImportDeps } from "../bundles/imp
 import { NOWHERE } from "../bundles/read.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import type { ChunkOrigins } from "./chunk-origins.ts";
-import type { OnFile } from "./read.ts";
+import type { Backup, OnFile } from "./read.ts";
 import { StagedFiles, getManifest, type Staged, type StagingDeps } from "./staged-files.ts";
 
 export type FileDeps = StagingDeps &
@@ -23,7 +23,7 @@ export type FileDeps = StagingDeps &
 export class RestoredFiles {
   readonly #deps: FileDeps;
   readonly #files: StagedFiles;
-  /** Root filesystems and full memories by digest, and the other files by the id of their snapshot. */
+  /** By digest; the files of a snapshot that has no layers by its id. */
   readonly #staged = new Map<string, readonly Staged[]>();
   /** The number of dropped images that the backup has, and that did not fit. */
   passedOver = 0;
@@ -58,11 +58,11 @@ export class RestoredFiles {
     return all;
   }
 
-  /** Returns the path of a full memory that sandboxes share. @throws as `StagedFiles.complete` */
+  /** Returns the path of a file that came by its digest. @throws as `StagedFiles.complete` */
   async completeShared(digest: string, origins: ChunkOrigins): Promise<string> {
     const [staged] = await this.#complete(digest, origins);
     if (typeof staged?.place === "string") return staged.place;
-    throw new AppError("backup_invalid", `the backup has no memory ${digest}`);
+    throw new AppError("backup_invalid", `the backup has no file ${digest}`);
   }
 
   /**
@@ -90,16 +90,17 @@ export class RestoredFiles {
   async installSnapshot(
     record: TemplateRecord,
     manifest: BundleManifest,
-    origins: ChunkOrigins,
+    { origins, layered }: Pick<Backup, "origins" | "layered">,
   ): Promise<void> {
     const { records, replicas, nodes, driver } = this.#deps;
     const { template_id: id } = record;
     assertRunnable(manifest, driver);
-    const files = (await this.#complete(id, origins)).flatMap((staged) =>
-      typeof staged.place === "string"
-        ? { name: staged.file.name, path: staged.place, manifest: getManifest(staged) }
-        : [],
+    const isLayered = layered.has(id);
+    const files = (await this.#complete(id, origins)).flatMap(({ file, place }) =>
+      typeof place === "string" ? { name: file.name, path: place } : [],
     );
+    for (const { name, digest } of isLayered ? manifest.files.slice(1) : [])
+      files.push({ name, path: await this.completeShared(digest, origins) });
     // The files that were published for deliveries are lost as well.
     const here = ({ frozen: _lost, ...known }: TemplateRecord): TemplateRecord => ({
       ...known,
@@ -108,7 +109,7 @@ export class RestoredFiles {
       desired_nodes: [nodes.self],
       distribution_scope: [nodes.self],
     });
-    const make = () => installSnapshot(this.#deps, id, manifest, files);
+    const make = () => installSnapshot(this.#deps, id, manifest, files, { isLayered });
     await replicas.take(here(record), make, async () => {
       await records.update("template", id, (current) =>
         current === undefined || current.status === "DELETING" ? undefined : here(current),

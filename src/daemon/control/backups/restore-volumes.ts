@@ -44,10 +44,14 @@ export class RestoredVolumes {
   }
 
   begin = (saved: SavedVolume) =>
-    this.#files.begin(saved, listLayerFiles(saved), async () => {
-      await this.#assertAbsent(volumeKey(saved.volume));
-      assertCapability(this.#deps.driver, "volumes");
-    });
+    this.#files.begin(
+      saved,
+      listLayerFiles(saved).map((file) => ({ ...file, is_layer: true })),
+      async () => {
+        await this.#assertAbsent(volumeKey(saved.volume));
+        assertCapability(this.#deps.driver, "volumes");
+      },
+    );
   finish = (): Promise<void> => this.#files.finish();
   findOutcome = (key: string) => this.#outcomes.get(key);
 

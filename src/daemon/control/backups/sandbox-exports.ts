@@ -9,6 +9,7 @@ import {
   MAX_SANDBOX_VOLUMES,
   hasProcess,
   isAppError,
+  isSharedContent,
   originSnapshotId,
   qualifiedName,
   timestampNow,
@@ -17,7 +18,6 @@ import {
   type ArtifactRecord,
   type RuntimeDriver,
   type SandboxExport,
-  type SandboxFile,
   type SandboxInfo,
   type ExportParts,
 } from "../../../domain/index.ts";
@@ -25,8 +25,8 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { createLocalParts } from "../bundles/export-parts.ts";
 import {
   closing,
-  openContent,
   openHeldImage,
+  openStoredFile,
   type ExportDeps,
   type Opened,
 } from "../bundles/exports.ts";
@@ -91,6 +91,7 @@ export interface SandboxExportDeps
     VolumeExportDeps,
     NodeDeps<"nodes">,
     Pick<ExportDeps, "records" | "store" | "imageSupply"> {
+  readonly checkpointFiles: ExportDeps["checkpointFiles"];
   readonly sandboxes: Pick<Sandboxes, "handOver" | "listByVolume" | "findProject">;
   readonly driver: RuntimeDriver;
 }
@@ -119,18 +120,6 @@ function findImage({ records, store }: SandboxExportDeps, info: SandboxInfo, dig
       : store.inventory().find((held) => held.artifact.digest === digest)?.artifact;
   if (artifact !== undefined) return artifact;
   throw new AppError("artifact_not_found", "no record describes the image below its disk");
-}
-
-async function openFile(
-  { checkpointFiles }: SandboxExportDeps,
-  { name, path, digest: recorded }: SandboxFile,
-  signal: AbortSignal,
-): Promise<Opened> {
-  // Without the driver's size of chunks, because a backup has only one size.
-  const found = await checkpointFiles.manifest({ path, digest: recorded }, { signal });
-  if (recorded !== undefined && found.digest !== recorded)
-    throw new AppError("artifact_corrupt", `its file ${name} is damaged`);
-  return openContent(name, { path, ...found });
 }
 
 /** Leaves out a damaged volume, which the backup then reports by itself. */
@@ -180,17 +169,21 @@ async function capture(
         throw new AppError("artifact_source_missing", "its node has no intact copy of its image");
       shared.push(image);
     }
-    for (const file of exported.files)
-      (file.isFullMemory === true ? shared : own).push(await openFile(deps, file, signal));
+    const layers = new Set<Opened>();
+    for (const file of exported.files) {
+      const opened = await openStoredFile(deps, file, signal);
+      const isShared = file.isFullMemory === true || file.isOfTemplate === true;
+      (isShared ? shared : own).push(opened);
+      if (isSharedContent(file)) layers.add(opened);
+    }
     for await (const volume of exportVolumes(deps, row.info, exported, known_volumes))
       volumes.push(volume);
-    const describe = (files: readonly Opened[]) => files.map(({ part }) => part);
     const sandbox = {
       taken_at,
       row,
       artifact,
-      shared_files: describe(shared),
-      files: describe(own),
+      shared_files: shared.map(({ part }) => part),
+      files: own.map((opened) => ({ ...opened.part, is_layer: layers.has(opened) })),
     };
     return {
       manifest: { sandbox, volumes: volumes.map(({ manifest }) => manifest) },

@@ -5,6 +5,7 @@
 import { z } from "zod";
 import {
   BUNDLE_FILE_BYTES,
+  MAX_LAYERED_FILES,
   ROOTFS_FILE,
   artifactRecordSchema,
   isSafeId,
@@ -15,7 +16,6 @@ import { subjectSchema } from "../ownership/moves/move-rpc.ts";
 
 export const SANDBOX = "sandbox.json";
 
-const MAX_FILES = 4_096;
 const bytes = z.int().nonnegative().max(BUNDLE_FILE_BYTES);
 const fileSchema = transferFileSchema
   .pick({ name: true, digest: true })
@@ -28,9 +28,10 @@ export const savedSandboxSchema = z.object({
     .refine(({ info }) => ["RUNNING", "PAUSED", "STOPPED"].includes(info.status)),
   /** The image below its disk. */
   artifact: artifactRecordSchema.refine(({ artifact_id }) => isSafeId(artifact_id)),
-  /** Its full memory, and its image unless an earlier template has that. */
-  shared_files: z.array(fileSchema).max(MAX_FILES),
-  files: z.array(fileSchema).max(MAX_FILES),
+  /** Its full memory, its template's memory, and its image unless an earlier template has that. */
+  shared_files: z.array(fileSchema).max(MAX_LAYERED_FILES),
+  /** A layer never changes, so snapshots and other sandboxes may have the same file. */
+  files: z.array(fileSchema.extend({ is_layer: z.boolean().optional() })).max(MAX_LAYERED_FILES),
 });
 export type SavedSandbox = z.infer<typeof savedSandboxSchema>;
 
@@ -38,7 +39,18 @@ export type SavedSandbox = z.infer<typeof savedSandboxSchema>;
 export const COMMIT = "commit.json";
 export const commitSchema = z.object({
   template_id: z.string().max(256),
-  files: z.array(fileSchema).max(MAX_FILES),
+  files: z.array(fileSchema).max(MAX_LAYERED_FILES),
+});
+
+/** The manifest of a snapshot that comes as its layers, which follow as shared files do. */
+export const SNAPSHOT = "snapshot.json";
+
+/** Describes a base snapshot, whose files follow as shared files do. */
+export const BASE = "base.json";
+export const baseSchema = z.object({
+  name: z.string().max(256),
+  description: z.record(z.string(), z.number()),
+  files: z.array(fileSchema).max(MAX_LAYERED_FILES),
 });
 
 /** The driver's names have folders, which the names of scratch files must not have. */

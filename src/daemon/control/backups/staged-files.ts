@@ -31,8 +31,9 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import type { Space } from "../disk/space.ts";
 import type { ChunkOrigins } from "./chunk-origins.ts";
+import { linkStored, type StoredCopyDeps } from "./stored-copies.ts";
 
-export interface StagingDeps extends NodeDeps<"store" | "random"> {
+export interface StagingDeps extends StoredCopyDeps, NodeDeps<"store" | "random"> {
   readonly space: Pick<Space, "reserve">;
   readonly folders: Pick<Folders, "link" | "remove">;
 }
@@ -94,7 +95,9 @@ export class StagedFiles {
     const pages = splitPages(manifest.hashes).map((page) => page && this.#sharePage(page));
     const staged: Staged = { file, pages, place: isImage ? (this.#packs ?? path) : path };
     this.#files.push(staged);
-    const isHeld = isImage && staged.place === path && (await this.#linkHeld(file.digest, path));
+    const isHeld = isImage
+      ? staged.place === path && (await this.#linkHeld(file.digest, path))
+      : await linkStored(this.#deps, file.digest, path);
     const lacking = isHeld ? 0 : file.stored_bytes - toSegment(manifest, indexes).sizeBytes;
     if (lacking === 0) this.#completions.set(staged, Promise.resolve());
     if (staged.place === path) this.#lackingBytes += lacking;

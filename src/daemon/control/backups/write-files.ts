@@ -5,10 +5,11 @@ import { MANIFEST, chunksName, splitSegments } from "../bundles/format.ts";
 import { deflateChunkManifest, member, segmentMember } from "../bundles/write.ts";
 import { ChunkOrigins } from "./chunk-origins.ts";
 import { deflatedChunksName, toJson } from "./format.ts";
+import { SNAPSHOT } from "./sandbox-format.ts";
 
 export class FileWriter {
   readonly #origins: ChunkOrigins | undefined;
-  /** Of images and full memories. */
+  /** Of the images, and of the other files that came by their digests. */
   readonly #digests = new Set<string>();
 
   /** @param isShared each chunk is written once; otherwise each file is whole */
@@ -27,6 +28,16 @@ export class FileWriter {
         if (index > 0 || !this.hasFile(file.digest)) yield* this.#writeFile(index, parts);
       }
       this.#digests.add(manifest.artifact.digest);
+    } finally {
+      await body.return?.();
+    }
+  }
+
+  /** Like `write`, for a snapshot that comes as its layers. */
+  async *writeLayered({ manifest, body, parts }: Export): AsyncGenerator<Uint8Array> {
+    try {
+      yield* member(SNAPSHOT, toJson(manifest));
+      yield* this.writeShared(manifest.files, parts);
     } finally {
       await body.return?.();
     }

@@ -44,6 +44,7 @@ import {
   toJson,
 } from "./format.ts";
 import { formatLine, isBackupKind } from "./record-lines.ts";
+import { writeBases, type BaseSource } from "./saved-bases.ts";
 import { USAGE_LINE_ROWS, formatUsageLine } from "./usage-lines.ts";
 import { FileWriter } from "./write-files.ts";
 import { type SandboxSource, writeSandboxes } from "./write-sandboxes.ts";
@@ -62,7 +63,9 @@ export interface BackupContent {
   /** Reports whether the backup is to have the files. It has those of its sandboxes' templates anyway. */
   readonly isWanted: (template: TemplateRecord) => Promise<boolean>;
   /** Exports a template or snapshot from any node that has its files. */
-  readonly open: (templateId: string) => Promise<Export>;
+  readonly open: (templateId: string, options: { isLayered: boolean }) => Promise<Export>;
+  /** Absent if this node has no base snapshots. */
+  readonly bases?: BaseSource | undefined;
   /** Opens a file of a commit's memory. Absent unless the backup is to have those. */
   readonly openArtifact?: ((artifact: ArtifactRecord) => Promise<Opened>) | undefined;
   /** Absent unless they are requested. */
@@ -152,9 +155,9 @@ async function* writeRecords(
 }
 
 /** @throws AppError bundle_invalid if a restore would refuse the manifest, as for a huge file */
-async function requireRestorable(bundle: Export): Promise<Export> {
+async function requireRestorable(bundle: Export, isLayered: boolean): Promise<Export> {
   try {
-    parseBundleManifest(toJson(bundle.manifest));
+    parseBundleManifest(toJson(bundle.manifest), { isLayered });
     return bundle;
   } catch (error) {
     await bundle.body.return?.();
@@ -179,7 +182,7 @@ function encodeEnd(gaps: BackupGaps): Buffer {
 async function* writeTemplates(
   { records, isWanted, open, sandboxes }: BackupContent,
   templates: readonly TemplateRecord[],
-  files: FileWriter,
+  { files, version }: { readonly files: FileWriter; readonly version: number },
   missing: BackupTrouble[],
 ): AsyncGenerator<Uint8Array> {
   // A sandbox's disk needs exactly these bytes, which another conversion may not reproduce.
@@ -190,8 +193,9 @@ async function* writeTemplates(
     if (kind === "template" && files.hasFile(digest)) continue;
     const isRequired = await isWanted(template);
     if (!isRequired && !origins.has(template_id)) continue;
-    const bundle = await open(template_id)
-      .then(requireRestorable)
+    const isLayered = kind === "snapshot" && version >= BACKUP_VERSIONS.withSandboxes;
+    const bundle = await open(template_id, { isLayered })
+      .then((opened) => requireRestorable(opened, isLayered))
       .catch((error: unknown) => {
         if (!isAppError(error)) throw error;
         // The files of a template that has been deleted since do not count as missing. A sandbox's
@@ -199,7 +203,7 @@ async function* writeTemplates(
         if (!isRequired || error.code === "template_not_found") return;
         missing.push({ template_id, reason: errorText(error).slice(0, 500) });
       });
-    if (bundle !== undefined) yield* files.write(bundle);
+    if (bundle !== undefined) yield* isLayered ? files.writeLayered(bundle) : files.write(bundle);
   }
 }
 
@@ -207,10 +211,12 @@ async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array>
   const { header, records, volumes, sandboxes, maxVersion = Infinity } = content;
   const hasSandboxes = sandboxes !== undefined && sandboxes.items.length > 0;
   const { openArtifact } = content;
-  const commits: TemplateRecord[] = [];
-  for (const template of openArtifact === undefined ? [] : records.template.values())
-    if (hasMemory(template) && (await content.isWanted(template))) commits.push(template);
-  const hasGuests = hasSandboxes || commits.length > 0;
+  const guests: TemplateRecord[] = [];
+  for (const template of openArtifact === undefined ? [] : records.template.values()) {
+    const isGuest = hasMemory(template) || template.kind === "snapshot";
+    if (isGuest && (await content.isWanted(template))) guests.push(template);
+  }
+  const hasGuests = hasSandboxes || guests.length > 0;
   const has = { files: header.files, hasVolumes: volumes !== undefined, hasGuests };
   const version = chooseBackupVersion(has, maxVersion);
   const isShared = version >= BACKUP_VERSIONS.sharedChunks;
@@ -225,19 +231,25 @@ async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array>
   const held = templates.filter(({ image_dropped }) => image_dropped !== true);
   const dropped = templates.filter(({ image_dropped }) => image_dropped === true);
   const files = new FileWriter({ isShared });
-  yield* writeTemplates(content, isShared ? held : [...held, ...dropped], files, gaps.missing);
+  yield* writeTemplates(
+    content,
+    isShared ? held : [...held, ...dropped],
+    { files, version },
+    gaps.missing,
+  );
   if (openArtifact !== undefined) {
     const target = { records, openArtifact, files, missing: gaps.missing };
-    for (const template of commits) yield* writeMemory(template, target);
+    for (const template of guests.filter(hasMemory)) yield* writeMemory(template, target);
   }
   const written = new Map<string, string>();
   if (hasSandboxes) {
     const missing = gaps.missing_sandboxes;
     yield* writeSandboxes(sandboxes, { records, files, volumes: volumes && written, missing });
   }
+  if (hasGuests && content.bases !== undefined) yield* writeBases(content.bases, files);
   if (volumes !== undefined) yield* writeVolumes(volumes, written, gaps.missing_volumes);
   // These come last, so that a restore can pass over the images for which it has no room either.
-  if (isShared) yield* writeTemplates(content, dropped, files, gaps.missing);
+  if (isShared) yield* writeTemplates(content, dropped, { files, version }, gaps.missing);
   if (content.mustBeComplete === true) assertNoGaps(gaps);
   yield* member(END, encodeEnd(gaps));
 }

@@ -307,7 +307,7 @@ class StepBuild {
       const { id, dir } = cache.allocate();
       const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir, usesBase };
       const options = { signal, onStep: say };
-      const snapshot = await (usesBase
+      const snapshot = await (driver.capabilities.baseSnapshot
         ? driver.makeSnapshot(input, { ...options, withSpace: reserve })
         : reserve(snapshotBytes(this.#guest), () => driver.makeSnapshot(input, options)));
       const { project } = this.#job;

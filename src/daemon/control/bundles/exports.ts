@@ -6,11 +6,15 @@ import {
   BUNDLE_SIGNED_PREFIX,
   BUNDLE_VERSION,
   ROOTFS_FILE,
+  areAllUpgraded,
   isInService,
   portableArtifact,
   portableTemplate,
   timestampNow,
+  toSentDescription,
   type ArtifactRecord,
+  type CheckpointFiles,
+  type SandboxFile,
   type BundleFile,
   type BundleManifest,
   type DriverSnapshot,
@@ -26,9 +30,20 @@ import { createLocalParts } from "./export-parts.ts";
 import { storedBytes } from "./format.ts";
 import { writeBundle, type BundleContent } from "./write.ts";
 
-export interface ExportDeps extends NodeDeps<
-  "clock" | "catalog" | "records" | "facts" | "store" | "members"
-> {
+export interface StoredFileDeps {
+  readonly checkpointFiles: Pick<CheckpointFiles, "manifest" | "verify">;
+}
+
+export interface OpenOptions {
+  readonly signal?: AbortSignal | undefined;
+  /** Lists the layers of a snapshot, if its driver has layers. The result is for a backup only. */
+  readonly isLayered?: boolean;
+}
+
+export interface ExportDeps
+  extends
+    StoredFileDeps,
+    NodeDeps<"clock" | "catalog" | "records" | "facts" | "store" | "members" | "nodes"> {
   readonly driver: RuntimeDriver;
   readonly imageSupply: Pick<ImageSupply, "ensure">;
   readonly replicas: { snapshot(templateId: string): DriverSnapshot | undefined };
@@ -79,6 +94,25 @@ function describeContent(name: string, digest: string, { file, manifest }: Bundl
     stored_bytes: storedBytes(manifest),
   };
   return { file, manifest, part };
+}
+
+/**
+ * Opens a file as the driver stores it. A damaged layer is found here, because it would later break
+ * off the whole stream.
+ * @throws AppError artifact_corrupt, artifact_source_missing
+ */
+export async function openStoredFile(
+  { checkpointFiles }: StoredFileDeps,
+  { name, path, digest }: SandboxFile,
+  signal = new AbortController().signal,
+): Promise<Opened> {
+  if (digest !== undefined && !(await checkpointFiles.verify({ path, digest }, { signal })))
+    throw new AppError("artifact_corrupt", `its file ${name} is damaged`);
+  // Without the driver's size of chunks, because a backup has only one size.
+  return openContent(name, {
+    path,
+    ...(await checkpointFiles.manifest({ path, digest }, { signal })),
+  });
 }
 
 /** Undefined unless this node has the whole image intact. Pulls a dropped image first. */
@@ -161,7 +195,7 @@ export function createExports(deps: ExportDeps) {
     );
   };
   /** Opens the files of a snapshot on this node, as the driver describes them. */
-  const exportSnapshotFiles = async (id: string, signal: AbortSignal | undefined) => {
+  const exportSnapshotFiles = async (id: string, { signal, isLayered }: OpenOptions) => {
     const snapshot = deps.replicas.snapshot(id);
     if (snapshot === undefined) {
       const ready = [...catalog.list("replica", { id })]
@@ -174,8 +208,19 @@ export function createExports(deps: ExportDeps) {
         { meta: { holders: ready } },
       );
     }
-    const made = await deps.driver.exportSnapshot(snapshot, signal === undefined ? {} : { signal });
-    return { driver: snapshot.driver, ...made };
+    const { driver } = snapshot;
+    const layered =
+      isLayered === true ? await deps.driver.layers?.exportSnapshot(snapshot) : undefined;
+    if (layered !== undefined) {
+      const opens = layered.files.map((file) => () => openStoredFile(deps, file, signal));
+      return { driver, description: layered.description, opens, release: undefined };
+    }
+    const { description, files, release } = await deps.driver.exportSnapshot(
+      snapshot,
+      signal && { signal },
+    );
+    const opens = files.map((file) => () => openContent(file.name, file));
+    return { driver, description, opens, release };
   };
   const replicaVersions = (id: string): BundleManifest["compat"] => {
     const own = facts.get("replica", id);
@@ -193,7 +238,8 @@ export function createExports(deps: ExportDeps) {
      * @throws AppError wrong_status, artifact_not_ready, artifact_source_missing,
      * template_has_no_ready_replica; the last two name the nodes that have the files
      */
-    async open(record: TemplateRecord, signal?: AbortSignal): Promise<Export> {
+    async open(record: TemplateRecord, options: OpenOptions = {}): Promise<Export> {
+      const { signal } = options;
       const { template_id: id, kind, status } = record;
       // The root filesystem of a template that has not booted may exist nowhere else.
       const isRescued =
@@ -205,11 +251,11 @@ export function createExports(deps: ExportDeps) {
       }
       const artifact = requireArtifact(record);
       const signer = await deps.signer();
-      const snapshot = kind === "snapshot" ? await exportSnapshotFiles(id, signal) : undefined;
+      const snapshot = kind === "snapshot" ? await exportSnapshotFiles(id, options) : undefined;
       const opened: Opened[] = [];
       try {
         opened.push(await openImage(record, artifact, signal));
-        for (const file of snapshot?.files ?? []) opened.push(await openContent(file.name, file));
+        for (const openFile of snapshot?.opens ?? []) opened.push(await openFile());
       } catch (error) {
         await Promise.all(opened.map(({ file }) => file.close()));
         throw error;
@@ -233,7 +279,15 @@ export function createExports(deps: ExportDeps) {
         compat: replicaVersions(id),
         ...(snapshot === undefined
           ? {}
-          : { snapshot: { driver: snapshot.driver, description: snapshot.description } }),
+          : {
+              snapshot: {
+                driver: snapshot.driver,
+                description: toSentDescription(
+                  snapshot.description,
+                  areAllUpgraded(deps.members, deps.nodes),
+                ),
+              },
+            }),
         files: opened.map(({ part }) => part),
       };
       const body = writeBundle({

@@ -90,7 +90,8 @@ export async function installSnapshot(
   deps: Pick<ImportDeps, "store" | "driver" | "replicas">,
   id: string,
   manifest: BundleManifest,
-  staged: readonly StagedFile[],
+  staged: readonly Pick<StagedFile, "name" | "path">[],
+  { isLayered = false } = {},
 ): Promise<DriverSnapshot> {
   const { versions_extra = {}, ...versions } = manifest.compat;
   const rootfs = deps.store.findDigest(manifest.artifact.digest);
@@ -106,6 +107,7 @@ export async function installSnapshot(
     },
     description: manifest.snapshot?.description ?? {},
     files: staged.filter(({ name }) => name !== ROOTFS_FILE),
+    isLayered,
     rootfsPath: rootfs.path,
     dir: deps.replicas.folder(id),
   });

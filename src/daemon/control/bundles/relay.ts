@@ -2,9 +2,9 @@
 import { z } from "zod";
 import {
   AppError,
-  bundleManifestSchema,
   errorText,
   isAppError,
+  layeredManifestSchema,
   type BundleFile,
   type ExportParts,
 } from "../../../domain/index.ts";
@@ -12,7 +12,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import { noSuchPart } from "./export-parts.ts";
-import type { Export } from "./exports.ts";
+import type { Export, OpenOptions } from "./exports.ts";
 import { SEGMENT_CHUNKS } from "./format.ts";
 import { inflateChunkManifest } from "./read.ts";
 import {
@@ -42,10 +42,13 @@ export const bundleProtocol = defineProtocol({
   subject: "a question about a bundle",
   methods: {
     open: {
-      request: z.object({ template_id: z.string().min(1).max(256) }),
+      request: z.object({
+        template_id: z.string().min(1).max(256),
+        is_layered: z.boolean().optional(),
+      }),
       response: z.looseObject({
         export_id: exportIdSchema,
-        manifest: bundleManifestSchema,
+        manifest: layeredManifestSchema,
       }),
       timeoutMs: PIECE_TIMEOUT_MS,
     },
@@ -56,7 +59,7 @@ export const bundleProtocol = defineProtocol({
 
 export interface RelayDeps extends NodeDeps<"clock" | "random" | "transport" | "members"> {
   /** Exports from this node's own files. @throws AppError as `Exports.open` */
-  readonly open: (templateId: string, signal?: AbortSignal) => Promise<Export>;
+  readonly open: (templateId: string, options?: OpenOptions) => Promise<Export>;
   /** Finds the owner of a template or snapshot. */
   readonly findProject: (templateId: string) => string | undefined;
   /** Reports whether a member is believed to be up. */
@@ -67,17 +70,17 @@ export interface RelayDeps extends NodeDeps<"clock" | "random" | "transport" | "
 export function createRelay(deps: RelayDeps): { open: RelayDeps["open"] } {
   serve(deps);
   return {
-    async open(templateId, signal) {
+    async open(templateId, options = {}) {
       try {
-        return await deps.open(templateId, signal);
+        return await deps.open(templateId, options);
       } catch (error) {
         const holders = holdersFromError(error).filter((node) => deps.isUp(node));
         const reasons: string[] = [];
         for (const node of holders.sort()) {
           try {
-            return await openRemote(deps, node, templateId, signal);
+            return await openRemote(deps, node, templateId, options);
           } catch (failed) {
-            signal?.throwIfAborted();
+            options.signal?.throwIfAborted();
             reasons.push(`${node}: ${errorText(failed)}`);
           }
         }
@@ -97,7 +100,8 @@ function holdersFromError(error: unknown): string[] {
 function serve(deps: RelayDeps): void {
   const { begin, readPart, handlers } = createServedExports(deps);
   serveRpc(deps.transport, bundleProtocol, {
-    open: ({ template_id: id }, peer) => begin(peer, deps.findProject(id), () => deps.open(id)),
+    open: ({ template_id: id, is_layered: isLayered = false }, peer) =>
+      begin(peer, deps.findProject(id), () => deps.open(id, { isLayered })),
     ...handlers,
     ...serveParts(readPart),
   });
@@ -138,10 +142,15 @@ async function openRemote(
   deps: RelayDeps,
   nodeId: string,
   templateId: string,
-  signal: AbortSignal | undefined,
+  { signal, isLayered }: OpenOptions,
 ): Promise<Export> {
   const client = createRpcClient(deps, bundleProtocol);
-  const opened = await client.call(nodeId, "open", { template_id: templateId }, { signal });
+  const opened = await client.call(
+    nodeId,
+    "open",
+    { template_id: templateId, is_layered: isLayered },
+    { signal },
+  );
   const { export_id, manifest } = opened;
   const parts = readParts({ client, nodeId, export_id, signal }, manifest.files);
   const body = readPieces(client, nodeId, export_id, signal);

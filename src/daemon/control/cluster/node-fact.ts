@@ -37,6 +37,7 @@ export interface NodeFactDeps extends AgreementDeps, NodeDeps<"clock" | "log" | 
   /** When the certificate of the API expires, if it has one. */
   readonly certificateEnd?: () => number | undefined;
   readonly bucket?: (() => BucketFact) | undefined;
+  readonly listBases?: (() => NodeFact["base_snapshots"]) | undefined;
   readonly labels?: Readonly<Record<string, string>>;
   readonly architectures: readonly string[];
   readonly cpuCount: number;
@@ -88,6 +89,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
     const limited = memory_limit && { memory_limit };
     const p2p_addresses = [...deps.unpublishedAddresses()];
     const end = deps.certificateEnd?.();
+    const base_snapshots = deps.listBases?.() ?? [];
     const audit_head = await deps.auditHead();
     const fact: NodeFact = {
       node_id: facts.nodeId,
@@ -119,6 +121,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       ...(end === undefined ? {} : { certificate_ends_at: new Date(end).toISOString() }),
       ...(audit_head === undefined ? {} : { audit_head }),
       ...(deps.bucket && { bucket: deps.bucket() }),
+      ...(base_snapshots.length > 0 && { base_snapshots }),
       wire: WIRE,
       features: [...FEATURES],
       record_level: RECORD_LEVEL,

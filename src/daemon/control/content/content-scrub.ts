@@ -6,6 +6,7 @@ import {
   AppError,
   errorText,
   isNoFile,
+  withTimeLimit,
   type HashOptions,
   type LinkedFile,
   type StoredFile,
@@ -17,6 +18,8 @@ import { FileFetcher } from "../transfer/fetch-file.ts";
 import { RETRY, WorkQueue } from "../../../system/work/work-queue.ts";
 
 const MAX_NAMED_OWNERS = 10;
+/** A start waits this long for the repair of its memory. */
+const MAX_REPAIR_WAIT_MS = 30_000;
 
 export interface ScrubbedFile extends LinkedFile {
   /** Called when no repair is possible, to have the file's owner replace it. */
@@ -45,6 +48,14 @@ export class ContentScrub {
       isDue: (digest) => content.isSuspect(digest),
       run: (digest, signal) => this.#repairAll(digest, signal),
     });
+  }
+
+  /** Has the files with that digest verified, and waits a while for a repair that is under way. */
+  async repair(digest: string): Promise<void> {
+    const { content, clock } = this.#deps;
+    content.setSuspect(digest, true);
+    const running = this.repairs.running(digest);
+    if (running !== undefined) await withTimeLimit(running, { clock, ms: MAX_REPAIR_WAIT_MS });
   }
 
   /** Hashes each file once. Also adds the files that the store lacks, as in a copied data folder. */

@@ -50,8 +50,8 @@ function createWaiter({ facts }: BootDeps, templateId: string): Waiter {
 }
 
 /**
- * Boots the template's guest once and snapshots it, or links the node's base snapshot. Reserves
- * disk space only for a boot.
+ * Starts the template's guest once and snapshots it, or only links the node's base snapshot.
+ * Reserves disk space for the memory that is saved.
  */
 export async function bootReplica(
   deps: BootDeps,
@@ -93,7 +93,7 @@ async function bootOnce(
     onStep: (name: string) => jobLog.append(job, "info", name),
   };
   const make = () =>
-    usesBase
+    driver.capabilities.baseSnapshot
       ? driver.makeSnapshot({ ...input, usesBase }, { ...options, withSpace: reserve })
       : reserve(driver.capabilities.runsGuests ? snapshotBytes(guest) : 0, () =>
           driver.makeSnapshot(input, options),

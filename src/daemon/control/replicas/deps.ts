@@ -37,6 +37,7 @@ export interface ReplicaDeps
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
   readonly sharedBoots: Pick<SharedBoots, "find">;
   readonly snapshotLayers: Pick<SnapshotLayers, "fetch">;
+  readonly holdStored: (artifact: ArtifactRecord, signal: AbortSignal) => Promise<boolean>;
   readonly jobLog: JobLog;
   readonly nodeIp: string;
   readonly templatesDir: string;

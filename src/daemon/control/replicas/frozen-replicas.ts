@@ -25,6 +25,8 @@ export interface FrozenDeps extends Pick<DeliverDeps, "store" | "facts" | "log">
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
   readonly snapshotLayers: Pick<SnapshotLayers, "fetch">;
+  /** See the function of that name. */
+  readonly holdStored: (artifact: ArtifactRecord, signal: AbortSignal) => Promise<boolean>;
   readonly clock: Pick<Clock, "after">;
   /** Reports whether another node that is up has the whole artifact. */
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
@@ -50,6 +52,8 @@ export async function deliverFrozen(
     readonly generation: number;
     readonly dir: string;
     readonly signal: AbortSignal;
+    /** The node that has offered the files. */
+    readonly holder?: string | undefined;
     /** Called with the reason when the guest is booted instead. */
     readonly onBoot: (reason: string) => void;
   },
@@ -63,8 +67,10 @@ export async function deliverFrozen(
   };
   try {
     await assertFits(deps, template, frozen, signal);
+    const { layers } = frozen;
     const layered =
-      frozen.layers && (await deps.snapshotLayers.fetch(template, frozen.layers, signal));
+      layers &&
+      (await deps.snapshotLayers.fetch(template, { layers, first: options.holder }, signal));
     const files = layered?.files ?? (await fetchFrozen(deps, frozen, signal));
     return (rootfsPath) =>
       putTogether(deps, template, frozen, { files, rootfsPath, dir, signal })
@@ -112,7 +118,8 @@ async function fetchFrozen(
     // A driver may copy the file, and no later repair would reach that copy.
     const before = store.find(id);
     if (before?.digest !== artifact.digest || !(await isWhole(deps, before, signal))) {
-      await fetchHeld(deps, artifact, signal);
+      const isLinked = before === undefined && (await deps.holdStored(artifact, signal));
+      if (!isLinked) await fetchHeld(deps, artifact, signal);
     }
     const held = store.find(id);
     if (held?.digest !== artifact.digest) {
@@ -170,7 +177,7 @@ function putTogether(
         : { templateId: id }),
       versions: { guest_image_version, agent_version, kernel_version, extra: versions_extra },
       description: frozen.description,
-      ...(frozen.layers && { isLayered: true }),
+      isLayered: true,
       files,
       rootfsPath,
       dir,

@@ -135,8 +135,12 @@ export class ReplicaMaker {
         );
       const options = { generation, dir, signal, onBoot: logBoot };
       const kept = await this.#again(templateId, generation);
-      const source = kept === undefined ? await this.#withSharedBoot(template, options) : template;
-      const thawed = await deliverFrozen(this.#deps, source, options);
+      const shared = kept === undefined ? await this.#findSharedBoot(template, options) : undefined;
+      const source = shared === undefined ? template : { ...template, frozen: shared.frozen };
+      const thawed = await deliverFrozen(this.#deps, source, {
+        ...options,
+        holder: shared?.holder,
+      });
       await this.#publish(template, { status: "PENDING", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
@@ -192,18 +196,18 @@ export class ReplicaMaker {
     }
   }
 
-  /** Adds the files of another node's boot, unless a guest of this node can be copied. */
-  async #withSharedBoot(
+  /** Finds the guest that another node has started, unless a guest of this node can be copied. */
+  async #findSharedBoot(
     template: TemplateRecord,
     options: Parameters<SharedBoots["find"]>[1] & { readonly generation: number },
-  ): Promise<TemplateRecord> {
+  ): ReturnType<SharedBoots["find"]> {
     const { sharedBoots, facts, jobLog } = this.#deps;
     const known = await listKnownGuests(this.#deps, template, this.#made, options.generation);
     const shared = known.length > 0 ? undefined : await sharedBoots.find(template, options);
-    if (shared === undefined) return template;
+    if (shared === undefined) return undefined;
     const what = `${facts.nodeId} fetches the booted guest from ${shared.holder}`;
     jobLog.append(template.job_id ?? template.template_id, "info", what);
-    return { ...template, frozen: shared.frozen };
+    return shared;
   }
 
   /** Reuses a replica that lacked only its root filesystem, which has been fetched. */

@@ -1,10 +1,6 @@
 /**
- * Gives the nodes with equal versions one shared boot of a template. One of them boots the guest,
- * and publishes its snapshot as artifacts when another node asks; the others fetch these instead of
- * booting. A move between such nodes then sends only a memory layer.
- *
- * No template names the artifacts. Each record names its template in `base_of`, so it is in use
- * from its creation, and is collected when no node waits for it. Replicas keep links to the files.
+ * Gives the nodes with equal versions one shared start of a template. One of them starts the guest,
+ * and the others fetch its layers. A move between such nodes then sends only the sandbox's changes.
  */
 import { z } from "zod";
 import {
@@ -13,35 +9,32 @@ import {
   type Frozen,
   type NodeFact,
   type PublishedVersions,
-  type RuntimeDriver,
-  type SharedBoot,
   type TemplateRecord,
   attemptAt,
   candidateOrder,
   errorText,
-  frozenArtifactId,
   frozenFor,
   frozenSchema,
   getArchitecture,
   getPreferredArchitecture,
   isAppError,
   isSameMachine,
+  isUpgraded,
   misfit,
   nodeCapabilities,
   wantedGeneration,
   withTimeLimit,
 } from "../../../domain/index.ts";
-import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
-import { describeFrozen } from "./describe-frozen.ts";
-import { isPublished } from "./frozen-replicas.ts";
 import type { MadeReplica } from "./made-replicas.ts";
+import type { SnapshotLayers } from "./snapshot-layers.ts";
 
-export interface SharedBootDeps
-  extends PublisherDeps, NodeDeps<"catalog" | "transport" | "members" | "nodes" | "isolateGuests"> {
-  readonly driver: Pick<RuntimeDriver, "exportSnapshot">;
+export interface SharedBootDeps extends NodeDeps<
+  "clock" | "catalog" | "records" | "transport" | "members" | "nodes" | "isolateGuests"
+> {
+  readonly snapshotLayers: Pick<SnapshotLayers, "offer">;
   readonly findReplica: (templateId: string) => MadeReplica | undefined;
 }
 
@@ -51,14 +44,18 @@ interface FindOptions {
   readonly onBoot: (reason: string) => void;
 }
 
-const POLL_MS = 100;
+const POLL_MS = 250;
 /**
  * Longest waits for the node that boots: until it has the root filesystem, and until its guest is
  * ready. The first also ends the wait of two nodes that have chosen each other.
  */
 const WAIT_MS = { start: 10_000, ready: 300_000 };
-/** Time for the holder's facts to arrive after its response. */
-const GOSSIP_MS = 5_000;
+/** Each node that has the guest serves this many others at a time, so the holders multiply. */
+const FAN_OUT = 8;
+/** A node fetches out of turn after this time, because the nodes before it may be slow. */
+const TURN_MS = 5_000;
+/** For how long the nodes that ask get the same offer. */
+const OFFER_MS = 10_000;
 /** The holder responds within this time, also while it is hashing. It is then asked again. */
 const RESPONSE_MS = 1_000;
 /** Requests without a response, after which this node boots. */
@@ -71,12 +68,6 @@ const requestSchema = z.object({
 });
 
 type ShareRequest = z.infer<typeof requestSchema>;
-
-interface Publication {
-  readonly work: Promise<Frozen>;
-  /** Present when the work is done. */
-  frozen?: Frozen;
-}
 
 const sharedBootProtocol = defineProtocol({
   id: "base",
@@ -92,7 +83,7 @@ const sharedBootProtocol = defineProtocol({
 
 function canShare(node: NodeFact): boolean {
   const { runsGuests, transfer, move } = nodeCapabilities(node);
-  return node.healthy && runsGuests && transfer && move;
+  return node.healthy && isUpgraded(node) && runsGuests && transfer && move;
 }
 
 /** Another kernel or processor could be resumed too, but the node's operator has chosen its own. */
@@ -105,7 +96,7 @@ export class SharedBoots {
   readonly #deps: SharedBootDeps;
   readonly #client: RpcClient<typeof sharedBootProtocol.methods>;
   /** By the folder of the replica. */
-  readonly #publications = new Map<string, Publication>();
+  readonly #offers = new Map<string, Promise<Frozen>>();
 
   constructor(deps: SharedBootDeps) {
     this.#deps = deps;
@@ -125,7 +116,7 @@ export class SharedBoots {
     template: TemplateRecord,
     { signal, onBoot }: FindOptions,
   ): Promise<{ readonly holder: string; readonly frozen: Frozen } | undefined> {
-    const { records, nodes, isolateGuests: is_isolated } = this.#deps;
+    const { nodes, isolateGuests: is_isolated } = this.#deps;
     const { template_id, kind, on_demand } = template;
     const generation = wantedGeneration(template, nodes.self);
     // The first start of an on-demand template must not wait for another node.
@@ -135,10 +126,7 @@ export class SharedBoots {
       const holder = await this.#awaitHolder(template, generation, signal);
       if (holder === undefined) return undefined;
       const request = { template_id, generation, is_isolated };
-      const frozen = await this.#request(holder, request, signal);
-      await Promise.all(frozen.files.map((file) => records.read("artifact", file.artifact_id)));
-      await this.#awaitHoldings(holder, frozen, signal);
-      return { holder, frozen };
+      return { holder, frozen: await this.#request(holder, request, signal) };
     } catch (error) {
       signal.throwIfAborted();
       onBoot(errorText(error));
@@ -163,18 +151,29 @@ export class SharedBoots {
     const { catalog, nodes, clock } = this.#deps;
     const replicaOn = (id: string) => catalog.get(id, "replica", template.template_id)?.value;
     const phaseOn = (id: string) => attemptAt(replicaOn(id), generation)?.phase;
-    for (let awaited = { id: "", since: 0 }; ; await clock.sleep(POLL_MS, { signal })) {
+    let queuedAt: number | undefined;
+    for (let awaited = { id: "", since: 0 }; ; await this.#awaitNews(template, signal)) {
       const self = nodes.get(nodes.self);
       if (self === undefined || !canShare(self)) return undefined;
       // The versions by which nodes are compared are those of their preferred architecture.
       if (getPreferredArchitecture(self) !== getArchitecture(template.request)) return undefined;
       const alike = this.#listAlike(template, generation, self);
       // A replica may be older than its node's present versions.
-      const holder = alike.find(
-        ({ node_id: id, driver }) =>
-          id !== nodes.self && phaseOn(id) === "READY" && fits(replicaOn(id) ?? {}, driver, self),
+      const holders = alike.flatMap(({ node_id: id, driver }) =>
+        id !== nodes.self && phaseOn(id) === "READY" && fits(replicaOn(id) ?? {}, driver, self)
+          ? id
+          : [],
       );
-      if (holder !== undefined) return holder.node_id;
+      if (holders.length > 0) {
+        const lacking = alike.filter(
+          ({ node_id }) => !["READY", "FAILED"].includes(phaseOn(node_id) ?? ""),
+        );
+        const place = lacking.findIndex(({ node_id }) => node_id === nodes.self);
+        queuedAt ??= clock.monotonic();
+        if (place < FAN_OUT * holders.length || clock.monotonic() - queuedAt > TURN_MS)
+          return holders[Math.max(0, place) % holders.length];
+        continue;
+      }
       const id = alike[0]?.node_id ?? nodes.self;
       const phase = phaseOn(id);
       if (id === nodes.self || phase === "READY") return undefined;
@@ -199,22 +198,22 @@ export class SharedBoots {
         if (!isAppError(error, "peer_unreachable") || ++unanswered === MAX_UNANSWERED) throw error;
       }
     }
-    throw new AppError("snapshot_failed", `${holder} has not published its memory in time`);
+    throw new AppError("snapshot_failed", `${holder} has not offered its memory in time`);
   }
 
-  /** A fetch fails at once for a file that no node is known to hold. */
-  async #awaitHoldings(holder: string, { files }: Frozen, signal: AbortSignal): Promise<void> {
+  /** Resolves when a replica of the template has changed, or after `POLL_MS`. */
+  async #awaitNews({ template_id }: TemplateRecord, signal: AbortSignal): Promise<void> {
     const { catalog, clock } = this.#deps;
-    const isKnown = () => files.every((file) => catalog.get(holder, "holding", file.artifact_id));
-    for (let ms = 0; !isKnown() && ms < GOSSIP_MS; ms += POLL_MS) {
-      await clock.sleep(POLL_MS, { signal });
-    }
+    const { promise: changed, resolve } = Promise.withResolvers<void>();
+    const off = catalog.subscribe(
+      ({ kind, id }) => kind === "replica" && id === template_id && resolve(),
+    );
+    await withTimeLimit(changed, { clock, signal, ms: POLL_MS }).finally(off);
   }
 
   /**
-   * @returns undefined while the files are being published
-   * @throws AppError template_has_no_ready_replica, snapshot_incompatible, snapshot_failed,
-   *   no_quorum
+   * @returns undefined while the files are being hashed
+   * @throws AppError template_has_no_ready_replica, snapshot_incompatible, and as `SnapshotLayers.offer`
    */
   async #share({ is_isolated, ...boot }: ShareRequest): Promise<Frozen | undefined> {
     const { nodes, findReplica, isolateGuests, clock } = this.#deps;
@@ -228,45 +227,24 @@ export class SharedBoots {
       const what = `${nodes.self} boots guests ${isolateGuests ? "without" : "with"} a network`;
       throw new AppError("snapshot_incompatible", what);
     }
-    const { work } = this.#findPublication(replica.snapshot, { template_id, generation });
-    return withTimeLimit(work, { clock, ms: RESPONSE_MS });
+    const offer = this.#offer(replica.snapshot, { template_id, generation });
+    return withTimeLimit(offer, { clock, ms: RESPONSE_MS });
   }
 
-  /** Begins to publish the snapshot, unless that is under way or its artifacts still exist. */
-  #findPublication(snapshot: DriverSnapshot, boot: SharedBoot): Publication {
-    for (const [dir, { frozen }] of this.#publications) {
-      if (frozen !== undefined && !isPublished(this.#deps, frozen)) this.#publications.delete(dir);
-    }
-    const known = this.#publications.get(snapshot.dir);
+  /** The hashing continues when a request times out, so that the next request finds the result. */
+  #offer(snapshot: DriverSnapshot, boot: Omit<ShareRequest, "is_isolated">): Promise<Frozen> {
+    const { snapshotLayers, nodes, clock } = this.#deps;
+    const known = this.#offers.get(snapshot.dir);
     if (known !== undefined) return known;
-    const publication: Publication = { work: this.#publish(snapshot, boot) };
-    this.#publications.set(snapshot.dir, publication);
-    publication.work.then(
-      (frozen) => (publication.frozen = frozen),
-      () => this.#publications.delete(snapshot.dir),
-    );
-    return publication;
-  }
-
-  async #publish(snapshot: DriverSnapshot, base_of: SharedBoot): Promise<Frozen> {
-    const { driver, random } = this.#deps;
-    const exported = await driver.exportSnapshot(snapshot, {});
-    try {
-      // The artifacts of an earlier request may be in the middle of their removal.
-      const prefix = `${base_of.template_id}.${random.uuid().slice(0, 8)}`;
-      const files = exported.files.map((file) => ({
-        ...file,
-        artifact_id: frozenArtifactId(prefix, file.name),
-      }));
-      for (const file of files) {
-        const { artifact_id } = file;
-        const about = { artifact_id, build_key: `frozen:${artifact_id}`, base_of };
-        await publishFile(this.#deps, file, about, { made_from: "template" });
-      }
-      const of = { generation: base_of.generation, templateId: "" };
-      return describeFrozen(snapshot, of, exported.description, files);
-    } finally {
-      await exported.release?.();
-    }
+    const offer = snapshotLayers
+      .offer(boot, snapshot, new AbortController().signal)
+      .then((offered) => {
+        if (offered !== undefined) return { ...offered.frozen, template_id: "" };
+        throw new AppError("snapshot_incompatible", `the driver of ${nodes.self} has no layers`);
+      });
+    const forget = () => void this.#offers.delete(snapshot.dir);
+    this.#offers.set(snapshot.dir, offer);
+    offer.then(() => clock.after(OFFER_MS, forget), forget);
+    return offer;
   }
 }

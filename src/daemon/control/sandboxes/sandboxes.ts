@@ -195,6 +195,11 @@ export class Sandboxes {
     this.#standby = keepStandby(this.#context);
   }
 
+  /** Call this when the node has other base snapshots. */
+  renewStandby(): void {
+    this.#standby?.add();
+  }
+
   /** Like `keepStandby`, for the sandboxes that wait for memory. */
   continueWaiting(): void {
     this.#memoryWaits.queue.start();

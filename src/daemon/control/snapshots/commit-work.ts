@@ -19,6 +19,7 @@ import {
   type StorageOptions,
   type SandboxRequest,
   type TemplateRecord,
+  areAllUpgraded,
   assertNoProblems,
   committedSpec,
   copiesProblems,
@@ -33,10 +34,12 @@ import {
   timestampNow,
   toArtifactId,
   toGuestSpec,
+  toSentDescription,
   withArtifact,
   pickFields,
   withoutFields,
 } from "../../../domain/index.ts";
+import type { Members } from "../../../gossip/index.ts";
 import { estimateSave, snapshotBytes, type Space } from "../disk/space.ts";
 import {
   canPublishChanges,
@@ -54,6 +57,7 @@ import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
 export interface CommitWorkDeps
   extends ChangesDeps, Pick<DerivedPackageDeps, "listPackages">, NodeDeps<"nodes"> {
+  readonly members: Pick<Members, "others">;
   readonly templateQuota: TemplateQuota;
   readonly sandboxes: Pick<Sandboxes, "running" | "snapshot" | "planSnapshot">;
   readonly space: Pick<Space, "reserve" | "assertWritable">;
@@ -73,6 +77,10 @@ export interface CommitSteps {
 }
 
 const isDiskOnly = (job: JobRecord): boolean => job.snapshot_mode === "filesystem";
+
+/** A node that cannot read the layer would boot the template, and so lose the memory. */
+const keepsMemoryLayer = ({ driver, members, nodes }: CommitWorkDeps): boolean =>
+  driver.layers !== undefined && areAllUpgraded(members, nodes);
 
 /** First generation of a commit's replicas. */
 const FIRST = 1;
@@ -127,9 +135,10 @@ export async function commitSandbox(
   await deps.templateQuota.assertFits({ ...template, usesBase, dataBytes: copiedBytes });
   const guest = toGuestSpec(spec);
   const save = await estimateSave(driver, sandboxId, guest);
-  // Chunks get a reservation of their own, and a template with memory has all of it in one file.
+  const hasFullMemory = !isDiskOnly(job) && !keepsMemoryLayer(deps);
+  // Chunks get a reservation of their own.
   const savedBytes =
-    (isPacked ? save.newBytes : save.bytes) + (isDiskOnly(job) ? 0 : snapshotBytes(guest));
+    (isPacked ? save.newBytes : save.bytes) + (hasFullMemory ? snapshotBytes(guest) : 0);
   const reservation = await deps.space.reserve(
     // The volumes' files pass through an overlay into the root filesystem, and are also exported.
     copiedBytes + 3 * volumeBytes + savedBytes,
@@ -291,7 +300,10 @@ async function publishFiles(
   flat: Flat & { readonly id: string; readonly frozen: DriverSnapshot },
   { signal, enter }: CommitSteps,
 ): Promise<Omit<Made, "request">> {
-  const exported = await deps.driver.exportSnapshot(flat.snapshot, { signal });
+  const exported = await deps.driver.exportSnapshot(flat.snapshot, {
+    signal,
+    keepsMemoryLayer: keepsMemoryLayer(deps),
+  });
   try {
     const files = exported.files.map((file) => ({
       ...file,
@@ -306,7 +318,9 @@ async function publishFiles(
       await publishFile(deps, file, { artifact_id, build_key: `frozen:${artifact_id}` });
     }
     const as = { generation: FIRST, templateId: "" };
-    return { artifact, frozen: describeFrozen(flat.frozen, as, exported.description, files) };
+    const isUpgraded = areAllUpgraded(deps.members, deps.nodes);
+    const description = toSentDescription(exported.description, isUpgraded);
+    return { artifact, frozen: describeFrozen(flat.frozen, as, description, files) };
   } finally {
     await exported.release?.();
   }

@@ -111,6 +111,8 @@ export interface DriverLayers {
       signal: AbortSignal;
     },
   ): Promise<boolean>;
+  /** Sets the function that tries to repair a stored file. A start or a save waits for its result. */
+  onDamage(repair: (digest: string) => Promise<void>): void;
   /** Lists the immutable files of all sandboxes, snapshots and templates. */
   listLinks(): AsyncIterable<LinkedFile>;
   /** Describes a damaged layer that the sandbox's guest has met, until the layer is repaired. */

@@ -12,12 +12,16 @@ export interface SandboxFile {
   readonly series?: string;
   /** Many sandboxes share the file, so the other host may have it already. */
   readonly isFullMemory?: boolean;
+  /** The sandboxes of one template share the file. */
+  readonly isOfTemplate?: boolean;
   /** Present for a sealed layer, which has its own hashes and need not be read to be offered. */
   readonly digest?: string;
 }
 
 export interface ExportOptions {
   readonly signal?: AbortSignal | undefined;
+  /** Further exports of the running sandbox follow, which share this export's unchanged memory. */
+  readonly isRepeated?: boolean;
 }
 
 export interface SandboxExport {

@@ -14,6 +14,7 @@ import type {
   SaveSize,
   WithSpace,
 } from "./driver-disks.ts";
+import type { DriverBases } from "./driver-bases.ts";
 import type { DriverMoves } from "./driver-moves.ts";
 import type { GuestAccess, GuestFiles, GuestTrust } from "../agent/guest-access.ts";
 import type { SandboxEnd } from "../commands/end-reason.ts";
@@ -250,14 +251,14 @@ export interface RuntimeDriver {
   /** What this host enforces on VMs. Only a driver that starts them itself has this. */
   isolation?(): HostIsolation;
   /**
-   * Boots the template once on a copy-on-write disk, waits for the readiness probe, snapshots
+   * Starts the template once on a copy-on-write disk, waits for the readiness probe, snapshots
    * memory, device state and disk into `dir`, and ends the VM. Creates `dir`, and removes it on
-   * failure.
+   * failure. With the capability `baseSnapshot`, the guest starts on this host's base snapshot, and
+   * only the first call for a class of sizes may take the time of a boot.
    *
-   * With `usesBase`, which needs the capability `baseSnapshot`, the image is neither booted nor
-   * read. The result links this host's base snapshot, and each `restore` starts the command anew.
-   * Only the first call for a class of sizes takes the time of a boot. A guest with a `probe`, or
-   * with a program in `start`, is booted all the same.
+   * With `usesBase`, which needs that capability, the image is neither started nor read. The result
+   * only links the base snapshot, and each `restore` starts the command anew. A guest with a
+   * `probe`, or with a program in `start`, is started and saved all the same.
    * @throws AppError guest_assets_missing, guest_boot_failed, guest_probe_failed, snapshot_failed
    */
   makeSnapshot(
@@ -272,7 +273,7 @@ export interface RuntimeDriver {
       signal?: AbortSignal;
       onLog?: GuestLog;
       onStep?: (step: string) => void;
-      /** Reserves the space for a boot, if `usesBase` cannot avoid the boot. */
+      /** Reserves the space for the saved memory. Needs the capability `baseSnapshot`. */
       withSpace?: WithSpace;
     },
   ): Promise<DriverSnapshot>;
@@ -516,6 +517,8 @@ export interface RuntimeDriver {
   /** Absent if the driver cannot measure the disks of its guests. */
   readonly disks?: DriverDisks;
   readonly layers?: DriverLayers;
+  /** Present with the capability `baseSnapshot`. */
+  readonly bases?: DriverBases;
   /** Lists the paused sandboxes. They are neither in `list` nor in `ended`. */
   paused(): Promise<readonly DriverSandbox[]>;
   /**
@@ -554,11 +557,12 @@ export interface RuntimeDriver {
   ): Promise<DriverSnapshot>;
   /**
    * Lists the snapshot's files, whose content does not change while it exists. Reads all of them.
+   * @param options.keepsMemoryLayer lists the memory as it is stored, for `isLayered`
    * @throws AppError snapshot_not_found when it is not complete; snapshot_failed
    */
   exportSnapshot(
     snapshot: DriverSnapshot,
-    options?: { signal?: AbortSignal },
+    options?: { signal?: AbortSignal; keepsMemoryLayer?: boolean },
   ): Promise<SnapshotExport>;
   /**
    * Creates a snapshot in the new folder `dir` from another host's export. The caller has checked
@@ -574,7 +578,7 @@ export interface RuntimeDriver {
       versions: ComponentVersions;
       description: SnapshotExport["description"];
       files: readonly Pick<SnapshotFile, "name" | "path">[];
-      /** The files are those of `DriverLayers.exportSnapshot`, from a member or the bucket. */
+      /** The files may be layers, whose digests are trusted: from a member, the bucket or a backup. */
       isLayered?: boolean;
       rootfsPath: string;
       dir: string;

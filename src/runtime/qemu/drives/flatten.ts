@@ -2,7 +2,7 @@
  * Makes a snapshot's disk a root filesystem, with its journal replayed: as one raw file, or as the
  * chunks that differ from the earlier root filesystem. The saved guest must resume with its disk
  * unchanged, because its kernel has parts of the disk in memory. So the earlier content of replayed
- * blocks is kept in a layer above the result. The memory becomes one full file. The files of saved
+ * blocks is kept in a layer above the result. The files of saved
  * volumes are copied into the result, for the nodes that boot it.
  */
 import { open, rm } from "node:fs/promises";
@@ -34,19 +34,14 @@ import {
 } from "../../disk/merge-files.ts";
 import { CLUSTER } from "../../disk/qcow2.ts";
 import { readSuperblock } from "../../disk/superblock.ts";
-import type { MemoryDigests } from "../../memory/memory-digests.ts";
+import { markTemplateLayer } from "../../memory/saved-memory.ts";
 import { listSavedDisks } from "../../vm/folders/saved-volumes.ts";
 import { snapshotDisk } from "../../vm/folders/vm-folder.ts";
-import { expandMemory } from "../../vm/snapshots/expand-memory.ts";
 import { completeSnapshot, readCompleteSnapshot } from "../../vm/folders/snapshot-record.ts";
 import type { SnapshotRecord } from "../../vm/hypervisor.ts";
 import { QEMU_FORMAT } from "../format.ts";
 import { replayJournal, type ReplayDeps } from "./replay.ts";
 import { toRootfsFile } from "./rootfs-node.ts";
-
-interface FlattenDeps extends ReplayDeps {
-  readonly digests: MemoryDigests;
-}
 
 type FileInput = Parameters<RuntimeDriver["flattenSnapshot"]>[0];
 type ChangesInput = Parameters<NonNullable<RuntimeDriver["flattenChanges"]>>[0];
@@ -58,7 +53,7 @@ const STEP_CHUNKS = 32;
 /** @throws AppError snapshot_not_found, snapshot_failed, or the signal's reason */
 export async function flattenDisk(
   input: FileInput,
-  deps: FlattenDeps & {
+  deps: ReplayDeps & {
     readonly readManifest: ReadManifest;
     /** Writes a root file system to a new sparse file. */
     readonly copyRootfs: (path: string, to: string, signal: AbortSignal) => Promise<void>;
@@ -89,7 +84,7 @@ export async function flattenDisk(
     }
     const flat = keep
       ? snapshot
-      : await rebase(deps, snapshot, { ...record, rootfsPath: to }, kept, signal);
+      : await rebase(deps, snapshot, { ...record, rootfsPath: to }, kept);
     return { snapshot: flat, rootfs: await deps.readManifest(to, { signal }) };
   } catch (cause) {
     await rm(to, { force: true });
@@ -103,7 +98,7 @@ export async function flattenDisk(
 /** @throws AppError snapshot_not_found, snapshot_failed, those of the target; the signal's reason */
 export async function flattenChanges(
   input: ChangesInput,
-  deps: FlattenDeps,
+  deps: ReplayDeps,
   signal: AbortSignal,
 ): Promise<DriverSnapshot> {
   const { snapshot, target, keep = false } = input;
@@ -141,7 +136,7 @@ export async function flattenChanges(
   try {
     await disks.check(location);
     const { rootfsPath, kept } = await disks.read(location, storeChanges);
-    return keep ? snapshot : await rebase(deps, snapshot, { ...record, rootfsPath }, kept, signal);
+    return keep ? snapshot : await rebase(deps, snapshot, { ...record, rootfsPath }, kept);
   } catch (cause) {
     signal.throwIfAborted();
     // Its code may leave the job to another node.
@@ -153,7 +148,7 @@ export async function flattenChanges(
 
 const replayFolder = ({ dir }: DriverSnapshot): string => join(dir, "replay");
 
-const isClean = async ({ layeredDisks }: FlattenDeps, disk: MergeInput): Promise<boolean> =>
+const isClean = async ({ layeredDisks }: ReplayDeps, disk: MergeInput): Promise<boolean> =>
   (await readSuperblock(layeredDisks.deps, disk))?.isClean === true;
 
 function explain({ snapshotId, templateId }: DriverSnapshot, cause: unknown): Error {
@@ -172,7 +167,7 @@ const listVolumes = (
 
 /** Writes a sparse raw file with those chunks of a root filesystem that the files hide. */
 async function copyBelow(
-  { layeredDisks }: FlattenDeps,
+  { layeredDisks }: ReplayDeps,
   above: MergeInput,
   to: string,
   read: (indexes: readonly number[]) => Promise<readonly Uint8Array[]>,
@@ -197,7 +192,7 @@ async function copyBelow(
 
 /** Writes a layer with the clusters of `before` that the replay has replaced. */
 async function keepReplaced(
-  { layeredDisks: disks }: FlattenDeps,
+  { layeredDisks: disks }: ReplayDeps,
   before: MergeInput,
   replayed: readonly DiskEntry[],
   dir: string,
@@ -208,16 +203,15 @@ async function keepReplaced(
   return toLayerEntry(path, layer);
 }
 
-/** Makes the snapshot need nothing but the record's root filesystem and the files above it. */
+/** Makes the snapshot a template's, which needs nothing but the record's root filesystem and the files above it. */
 async function rebase(
-  { layeredDisks, digests }: FlattenDeps,
+  { layeredDisks }: ReplayDeps,
   snapshot: DriverSnapshot,
   record: SnapshotRecord,
   files: readonly DiskEntry[],
-  signal: AbortSignal,
 ): Promise<DriverSnapshot> {
   await layeredDisks.replace(snapshotDisk(snapshot.dir), { sizeBytes: record.diskBytes, files });
-  await expandMemory(snapshot.dir, digests, signal);
+  await markTemplateLayer(snapshot.dir);
   const bytes = await completeSnapshot({ format: QEMU_FORMAT, layeredDisks }, snapshot.dir, record);
   return { ...snapshot, bytes };
 }

@@ -9,10 +9,10 @@ import { readingFile, type Clock } from "../../../domain/index.ts";
 import { findFreePages, type CapturedMemory } from "../../memory/free-pages.ts";
 import { UnknownKernel } from "../../memory/kernel-memory.ts";
 import { writeLayer } from "../../memory/layer-writer.ts";
-import type { MemoryDigests } from "../../memory/memory-digests.ts";
+import { PreviousSave, type PreviousSaveDeps } from "../../memory/previous-save.ts";
 import { readSavedMemory } from "../../memory/saved-memory.ts";
 import { backingFile } from "../../vm/folders/vm-folder.ts";
-import type { SaveHold, SaveTimings } from "../../vm/hypervisor.ts";
+import type { SaveOptions, SaveTimings } from "../../vm/hypervisor.ts";
 import { BACKING_FILES, VM_FILES } from "../command.ts";
 import { joinStates } from "./device-state.ts";
 import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
@@ -28,11 +28,11 @@ const OVERFLOW = "memory.overflow";
 /** A layer with fewer pages is written without a search for free pages, which would gain little. */
 const MIN_SEARCHED_PAGES = 4_096;
 
-export interface Freeze {
+export interface Freeze extends Omit<SaveOptions, "disks" | "beforeSuspend"> {
   readonly qmp: Qmp;
   readonly pid: number;
   readonly vmDir: string;
-  readonly digests: MemoryDigests;
+  readonly content: PreviousSaveDeps["content"];
   /** Called right before the pause. */
   readonly beforePause: () => Promise<{
     /** Called in the pause. */
@@ -40,14 +40,7 @@ export interface Freeze {
     /** As in `SaveOptions`. */
     readonly kernelNote: number | undefined;
   }>;
-  readonly hold: SaveHold;
-  readonly onStep: (step: string) => void;
-  /** Folder for memory and state. */
-  readonly to: string;
   readonly clock: Clock;
-  readonly signal: AbortSignal;
-  /** Leaves the guest suspended after a success. */
-  readonly staySuspended: boolean;
 }
 
 /**
@@ -55,16 +48,17 @@ export interface Freeze {
  * @throws Error, or the signal's reason
  */
 export async function freeze(frozen: Freeze): Promise<SaveTimings> {
-  const { vmDir, to, digests, clock, signal } = frozen;
+  const { vmDir, to, digests, clock, signal, isOfTemplate } = frozen;
   const began = clock.monotonic();
   const from = await readSavedMemory(vmDir, backingFile);
-  // The first layer over a full memory needs its digest, which takes a while.
-  await digests.describeFullMemory(from);
   // The new layer may link the packs, and could not be loaded with a damaged pack.
   await digests.verify(from);
+  // The first layer over a full memory needs its digest, which takes a while.
+  await digests.describeFullMemory(from);
   const { switchDisks, kernelNote } = await frozen.beforePause();
   await rm(join(vmDir, VM_FILES.devices), { force: true });
   const pages = await WrittenPages.open(frozen.pid, from);
+  const previousSave = new PreviousSave(vmDir, frozen);
   let memory: MemoryReader | undefined;
   try {
     const reader = (memory = await openMemory(frozen, pages));
@@ -75,11 +69,14 @@ export async function freeze(frozen: Freeze): Promise<SaveTimings> {
     const liveMs = clock.monotonic() - began;
     const { pauseMs, written } = await pause(frozen, reader, switchDisks);
     const free = await tryFindFreePages(frozen, pages, { from, written }, kernelNote);
-    await writeLayer({ from, written, dropped, free, to, digests, signal });
+    const previous = await previousSave.borrow(from);
+    const captured = { from, previous, written, dropped, free };
+    const layer = await writeLayer({ ...captured, isOfTemplate, to, digests, signal });
     await writeState(vmDir, to);
+    if (!frozen.staySuspended) await previousSave.replace(to, layer, frozen.keepsPacks === true);
     return { pauseMs, liveMs };
   } finally {
-    await Promise.all([memory?.close(), pages.close()]);
+    await Promise.all([memory?.close(), pages.close(), previousSave.release()]);
   }
 }
 

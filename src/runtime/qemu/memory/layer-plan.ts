@@ -4,7 +4,12 @@
  */
 import { open, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { PAGE_BYTES, type LayerRun, type SavedMemory } from "../../memory/saved-memory.ts";
+import {
+  PAGE_BYTES,
+  hasPacks,
+  type LayerRun,
+  type SavedMemory,
+} from "../../memory/saved-memory.ts";
 import { VM_FILES } from "../command.ts";
 import { findGuestMemory } from "./written-pages.ts";
 
@@ -28,7 +33,7 @@ export async function writePlan(vmDir: string, runs: readonly LayerRun[]): Promi
 
 /** @throws Error unless the process has followed the plan, with exactly these files */
 export async function assertLayerMapped(pid: number, memory: SavedMemory): Promise<void> {
-  if (memory.layer === undefined) return;
+  if (!hasPacks(memory)) return;
   const { layerBytes } = await findGuestMemory(pid, memory);
   const planned = [...chooseMapped(memory.layer.runs)].reduce((sum, { count }) => sum + count, 0);
   if (layerBytes !== planned * PAGE_BYTES) throw new Error("QEMU has not mapped the memory layer");

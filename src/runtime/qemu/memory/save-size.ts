@@ -12,11 +12,15 @@ import { WrittenPages } from "./written-pages.ts";
 const RESERVE_BYTES = 4 * 1_048_576;
 
 /**
- * `bytes` includes the packs and layers that the save only links, because quotas count them too.
+ * `bytes` includes the packs and layers that the save only links, because quotas count them too,
+ * but not the packs of a template.
  */
 export async function measureSave(pid: number, dir: string): Promise<SaveSize> {
   const memory = await readSavedMemory(dir, backingFile);
-  const state = [...memory.packPaths, join(dir, BACKING_FILES.state)].map((path) => ({ path }));
+  const ownPacks = memory.packPaths.filter(
+    (_, at) => memory.layer?.packs[at]?.isOfTemplate !== true,
+  );
+  const state = [...ownPacks, join(dir, BACKING_FILES.state)].map((path) => ({ path }));
   const { files } = readDisk(vmDisk(dir));
   const pages = await WrittenPages.open(pid, memory);
   try {

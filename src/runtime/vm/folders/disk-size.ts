@@ -10,7 +10,13 @@ import {
   type DiskEntry,
   type DiskLocation,
 } from "../../disk/disk-folder.ts";
-import { isMemoryPackName, MEMORY_FILES } from "../../memory/saved-memory.ts";
+import { PREVIOUS_SAVE } from "../../memory/previous-save.ts";
+import {
+  isMemoryPackName,
+  listTemplatePacks,
+  MEMORY_FILES,
+  readSavedMemory,
+} from "../../memory/saved-memory.ts";
 import {
   DISK_FOLDER,
   OWN_ORIGIN,
@@ -66,6 +72,16 @@ function tryReadDisk(location: DiskLocation): readonly DiskEntry[] {
   }
 }
 
+/** Lists the packs that the sandbox has from its template. Without their index, they count. */
+async function listTemplateMemory(vmDir: string): Promise<string[]> {
+  const list = (dir: string, rename?: (name: string) => string) =>
+    readSavedMemory(dir, rename).then(listTemplatePacks, () => []);
+  return [
+    ...(await list(vmDir, backingFile)).map(backingFile),
+    ...(await list(join(vmDir, PAUSED))).map((name) => join(PAUSED, name)),
+  ];
+}
+
 /** Reports whether the full memory below the sandbox's layer is not part of the sandbox's size. */
 export async function hasSharedMemory(
   content: Pick<ContentStore, "countUses">,
@@ -96,7 +112,11 @@ export async function measureFolder(
   ];
   const hasMark = (mark: string): boolean => files.some(({ name }) => name === mark);
   const hasOwnOrigin = hasMark(OWN_ORIGIN);
+  const ofTemplate = await listTemplateMemory(vmDir);
   const isExempt = (name: string): boolean =>
+    ofTemplate.includes(name) ||
+    // The node keeps these files to shorten the next save.
+    name.startsWith(`${PREVIOUS_SAVE}/`) ||
     (FULL_MEMORY.includes(name) && hasMark(SHARED_MEMORY)) ||
     (isPackBelow(BACKING_PREFIX, name) && hasMark(MOVED_MEMORY));
   const inodes = new Map<number, { readonly stats: Stats; readonly names: string[] }>();

@@ -8,6 +8,7 @@ import { findRootfs } from "../../disk/rootfs-file.ts";
 import {
   MEMORY_FILES,
   listMemoryContent,
+  listTemplatePacks,
   memoryFiles,
   readSavedMemory,
 } from "../../memory/saved-memory.ts";
@@ -44,6 +45,7 @@ const recordSchema = z.object({
   balloon: z.literal(true).exactOptional(),
   subnet: guestSubnetSchema.exactOptional(),
   online: guestSizeSchema.exactOptional(),
+  size_limit: guestSizeSchema.exactOptional(),
   awaits_image: z.literal(true).exactOptional(),
   rootfs_path: z.string(),
   rootfs_bytes: z.number(),
@@ -73,7 +75,7 @@ const listVolumeFiles = (dir: string, volumeBytes: readonly number[] = []) =>
 
 /**
  * Flushes the files in `dir` to the disk, and writes the record that completes them.
- * @returns the disk space used, in bytes, not counting holes or a full memory that others have too
+ * @returns the disk space used, in bytes, not counting holes, or memory that a base or a template has
  */
 export async function completeSnapshot(
   { format, layeredDisks }: Owner,
@@ -82,6 +84,7 @@ export async function completeSnapshot(
 ): Promise<number> {
   const { names, memory } = await listStateFiles(format, dir);
   const { layer } = memory;
+  const ofTemplate = listTemplatePacks(memory);
   const { content } = layeredDisks.deps;
   const disk = readDisk(snapshotDisk(dir));
   let bytes = measureFiles([...disk.files, ...listVolumeFiles(dir, volumeBytes)]);
@@ -95,8 +98,11 @@ export async function completeSnapshot(
       sizes[name] = found.size;
       // Two uses are those of this snapshot and of its sandbox, which has booted by itself. The
       // full memory then counts too.
-      if (name !== MEMORY_FILES.linkedFull || content.countUses(found) <= 2)
-        bytes += found.blocks * 512;
+      const isShared =
+        name === MEMORY_FILES.linkedFull
+          ? content.countUses(found) > 2
+          : ofTemplate.includes(name) && content.countUses(found) > 1;
+      if (!isShared) bytes += found.blocks * 512;
     }
     return {
       format: FORMAT,
@@ -110,6 +116,7 @@ export async function completeSnapshot(
       ...(machine.hasBalloon && { balloon: true }),
       ...(machine.subnet !== undefined && { subnet: machine.subnet }),
       ...(machine.online && { online: machine.online }),
+      ...(machine.sizeLimit && { size_limit: machine.sizeLimit }),
       ...(awaitsImage && { awaits_image: awaitsImage }),
       rootfs_path: rootfsPath,
       rootfs_bytes: (await findRootfs(rootfsPath)).sizeBytes,
@@ -152,6 +159,7 @@ function fromStored(record: Stored): SnapshotRecord {
       ...(record.balloon && { hasBalloon: true }),
       ...(record.subnet !== undefined && { subnet: record.subnet }),
       ...(record.online && { online: record.online }),
+      ...(record.size_limit && { sizeLimit: record.size_limit }),
     },
     diskBytes: record.disk_bytes,
     rootfsPath: record.rootfs_path,

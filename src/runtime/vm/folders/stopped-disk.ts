@@ -4,6 +4,8 @@ import { dirname, join } from "node:path";
 import { AppError, explainFailure, noneIfMissing, type GuestSpec } from "../../../domain/index.ts";
 import type { DiskLocation } from "../../disk/disk-folder.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";
+import { PREVIOUS_SAVE } from "../../memory/previous-save.ts";
+import { MEMORY_FILES } from "../../memory/saved-memory.ts";
 import type { Hypervisor } from "../hypervisor.ts";
 import { bootMark } from "../../../system/processes/process-id.ts";
 import { BASES_FOLDER, foldersIn } from "./sandbox-folders.ts";
@@ -64,26 +66,24 @@ const findInode = (path: string): Promise<bigint | undefined> =>
 
 /**
  * Removes the memory and devices from which an ended VM had started, because no start uses them
- * again. Links to a base snapshot stay: they keep that snapshot for the next start.
+ * again. A link to a base snapshot's memory stays: it keeps that snapshot for the next start.
  * @returns whether a file was removed
  */
-export async function removeEndedMemory(
-  { stateFiles }: Hypervisor["format"],
-  vmDir: string,
-): Promise<boolean> {
+export async function removeEndedMemory(vmDir: string): Promise<boolean> {
   const names = (await readdir(vmDir).catch(noneIfMissing)).filter(
-    (name) => name.startsWith(backingFile("")) && name !== FLAT_BACKING_DISK,
+    (name) =>
+      name === PREVIOUS_SAVE || (name.startsWith(backingFile("")) && name !== FLAT_BACKING_DISK),
   );
   if (names.length === 0) return false;
   const basesDir = join(dirname(vmDir), BASES_FOLDER);
-  const baseFiles = (await foldersIn(basesDir)).flatMap((base) =>
-    stateFiles.map((name) => join(basesDir, base, name)),
+  const baseFiles = (await foldersIn(basesDir)).map((base) =>
+    join(basesDir, base, MEMORY_FILES.linkedFull),
   );
   const kept = new Set(await Promise.all(baseFiles.map(findInode)));
   let isRemoved = false;
   for (const path of names.map((name) => join(vmDir, name))) {
     if (kept.has(await findInode(path))) continue;
-    await rm(path, { force: true });
+    await rm(path, { recursive: true, force: true });
     isRemoved = true;
   }
   return isRemoved;

@@ -54,6 +54,13 @@ export const markOwnOrigin = (vmDir: string): Promise<void> =>
 
 /** The name under which a file of the backing snapshot is linked into a VM's folder. */
 export const backingFile = (name: string): string => `origin-${name}`;
+
+/** Removes what only a running VM needs of its backing snapshot. */
+export async function removeBackingFiles(vmDir: string): Promise<void> {
+  for (const name of await readdir(vmDir))
+    if (name === DRIVER_FILE || name.startsWith(backingFile(""))) await rm(join(vmDir, name));
+}
+
 export const DISK_FOLDER = "disk";
 /** The one file of a snapshot's disk in bundles and backups. */
 export const FLAT_DISK = "disk.qcow2";
@@ -111,6 +118,7 @@ const recordSchema = z.object({
       hasBalloon: z.literal(true).exactOptional(),
       subnet: guestSubnetSchema.exactOptional(),
       online: guestSizeSchema.exactOptional(),
+      sizeLimit: guestSizeSchema.exactOptional(),
       diskBytes: z.number(),
       rootfsPath: z.string(),
       versions: versionsSchema,

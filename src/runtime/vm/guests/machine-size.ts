@@ -8,7 +8,7 @@ import type { MachineConfig } from "../hypervisor.ts";
 /** The unit in which Linux brings memory online and offline. */
 export const MEMORY_BLOCK_MIB = 128;
 
-type Machine = Pick<MachineConfig, "cpus" | "memoryMib" | "online">;
+type Machine = Pick<MachineConfig, "cpus" | "memoryMib" | "online" | "sizeLimit">;
 
 /** The last block of the memory that a guest has booted with may be smaller than the others. */
 export const countBlocks = (memoryMib: number): number => Math.ceil(memoryMib / MEMORY_BLOCK_MIB);
@@ -19,10 +19,11 @@ export const onlineSize = ({ online, cpus, memoryMib }: Machine): GuestSize =>
 const offlineBlocks = (machine: Machine): number =>
   countBlocks(machine.memoryMib) - countBlocks(onlineSize(machine).memoryMib);
 
-export const maxSize = (machine: Machine): GuestSize => ({
-  cpus: machine.cpus,
-  memoryMib: onlineSize(machine).memoryMib + offlineBlocks(machine) * MEMORY_BLOCK_MIB,
-});
+export const maxSize = (machine: Machine): GuestSize =>
+  machine.sizeLimit ?? {
+    cpus: machine.cpus,
+    memoryMib: onlineSize(machine).memoryMib + offlineBlocks(machine) * MEMORY_BLOCK_MIB,
+  };
 
 /**
  * The `maxSize` for a new boot of the guest's disk. Undefined for a machine that was never resized.

@@ -76,8 +76,7 @@ function toSandboxTarget(vms: Supervisor, id: string, signal: AbortSignal): Targ
       vms.running.withFolderLock(id, signal, async (either) => {
         if (isLeftAlone(vms, id)) throw busyError(id);
         if ((await findVmProcesses(hypervisor, dir)).length === 0) {
-          if (await removeEndedMemory(hypervisor.format, dir))
-            hypervisor.layeredDisks.deps.content.noteRelease();
+          if (await removeEndedMemory(dir)) hypervisor.layeredDisks.deps.content.noteRelease();
           return work(await findSandboxDisk(dir), either);
         }
         return vms.running.withControl(id, either, (control) =>

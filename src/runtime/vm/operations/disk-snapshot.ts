@@ -13,7 +13,8 @@ import { workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk, vmDisk } from "../folders/vm-folder.ts";
 import { hasOfflineMemory } from "../guests/machine-size.ts";
 import { settleDisks } from "../snapshots/live-snapshot.ts";
-import { findTemplateClass, type BaseSnapshots } from "../starts/base-snapshots.ts";
+import type { BaseSnapshots } from "../starts/base-snapshots.ts";
+import { findTemplateClass } from "../starts/size-classes.ts";
 import { isSpaceRefusal } from "../starts/boot-space.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 

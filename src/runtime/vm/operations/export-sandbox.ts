@@ -61,9 +61,9 @@ async function copyRecordAndLog(from: string, to: string): Promise<SandboxFile[]
 /** Lists the files of a saved state under the names that they have in a paused sandbox's folder. */
 async function listState(dir: string): Promise<SandboxFile[]> {
   const names = (await readdir(dir)).filter((name) => name !== DISK_FOLDER);
-  const prefix = `${PAUSED}/`;
+  const [memory, prefix] = [await readSavedMemory(dir), `${PAUSED}/`];
   return [
-    ...names.map((name) => describeStateFile(dir, name, prefix)),
+    ...names.map((name) => describeStateFile({ dir, memory }, name, prefix)),
     ...describeLayers(readDisk(snapshotDisk(dir)), prefix),
   ];
 }
@@ -141,6 +141,7 @@ export const exportRunning = (
         sync: volumes.length > 0,
         volumes,
         reclaimsCache: true,
+        keepsPacks: options.isRepeated === true,
       };
       const holdPolicy = purpose === "checkpoint" ? "optional" : "none";
       await snapshotLive(live, { ...wanted, holdPolicy }).finally(() => vms.clocks.soon(id));

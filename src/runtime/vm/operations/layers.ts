@@ -32,7 +32,7 @@ const WARNING =
 async function listFolder(
   { memoryDigests, layeredDisks }: Hypervisor,
   dir: string,
-  isVm: boolean,
+  { isVm, isSandbox }: { isVm: boolean; isSandbox: boolean },
 ): Promise<StoredFile[]> {
   const { content } = layeredDisks.deps;
   const listDisk = async () => listLayers(readDisk(isVm ? vmDisk(dir) : snapshotDisk(dir)));
@@ -41,10 +41,11 @@ async function listFolder(
       listLayers(readDisk(disk)),
     );
   const memory = await readSavedMemory(dir, isVm ? backingFile : undefined).catch(() => undefined);
-  // The full memory is listed by its path in the store, because another file may soon replace it in
-  // the folder.
+  // A sandbox's full memory is listed by its path in the store, because another file may soon
+  // replace it in the folder.
   const findFullMemory = async (): Promise<StoredFile[]> => {
     if (memory === undefined) return [];
+    if (!isSandbox && memory.layer !== undefined) return listMemoryContent(memory).slice(0, 1);
     const { fullPath: path } = memory;
     const { dev, ino, nlink } = await stat(path);
     const findStored = async () => content.findByIdentity({ dev, ino, nlink });
@@ -74,17 +75,16 @@ async function* listLinks({ deps }: Supervisor): AsyncGenerator<LinkedFile> {
       const hasMemory = await hasSavedMemory(dir).catch(() => false);
       const isSandbox = parent === sandboxesDir;
       const owner = isSandbox ? `sandbox ${name}` : join(basename(parent), name);
-      for (const file of await listFolder(
-        hypervisor,
-        hasMemory ? join(dir, PAUSED) : dir,
-        isSandbox && !hasMemory,
-      ))
+      for (const file of await listFolder(hypervisor, hasMemory ? join(dir, PAUSED) : dir, {
+        isVm: isSandbox && !hasMemory,
+        isSandbox,
+      }))
         yield { ...file, owner };
     }
   }
 }
 
-export function createDriverLayers(vms: Supervisor): DriverLayers {
+export function createDriverLayers(vms: Supervisor): Omit<DriverLayers, "onDamage"> {
   const { hypervisor, clock } = vms.deps;
   const { content } = hypervisor.layeredDisks.deps;
 

@@ -11,11 +11,13 @@ import {
   assertCapability,
   explainFailure,
   getArchitecture,
+  isAppError,
   toGuestSize,
   untilAborted,
 } from "../../../domain/index.ts";
 import { PathInUse } from "../../agent/guest-volumes.ts";
 import { hasOwnCommand } from "../../agent/mount-gate.ts";
+import { readSavedMemory } from "../../memory/saved-memory.ts";
 import { BASES_FOLDER, POOL_FOLDER, alreadyExists } from "../folders/sandbox-folders.ts";
 import { listSavedDisks, planVolumeRestore } from "../folders/saved-volumes.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
@@ -28,7 +30,8 @@ import { toBaseKind, withScratchDisk } from "../starts/warm-bases.ts";
 import { type SavedPrograms, completeStart } from "./complete-start.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
-import { BaseSnapshots, findTemplateClass } from "../starts/base-snapshots.ts";
+import { BaseSnapshots } from "../starts/base-snapshots.ts";
+import { findTemplateClass } from "../starts/size-classes.ts";
 import {
   type RestoreInput,
   type Restored,
@@ -80,11 +83,25 @@ export class SandboxStarts {
     )
       return this.#startAnew({ ...input, from: "image" }, options);
     const programs = describePrograms(input);
-    return this.#restoreWithSize({ ...input, programs }, options).catch((error: unknown) => {
-      if (!(error instanceof PathInUse) || programs !== "template") throw error;
+    return this.#restoreWithSize({ ...input, programs }, options).catch(async (error: unknown) => {
+      const startsAnew =
+        error instanceof PathInUse
+          ? programs === "template"
+          : await this.#hasLostMemory(input, error);
+      if (!startsAnew) throw error;
       return this.#startAnew({ ...input, from: "image" }, options);
     });
   };
+
+  /** Damage to a base that no node can repair must not stop all templates on that base. */
+  async #hasLostMemory({ snapshot, mayStartAnew }: RestoreInput, error: unknown): Promise<boolean> {
+    if (mayStartAnew !== true || !isAppError(error, "restore_failed")) return false;
+    const { layeredDisks } = this.#vms.deps.hypervisor;
+    const memory = await readSavedMemory(snapshot.dir).catch(() => undefined);
+    return (
+      memory?.layer !== undefined && layeredDisks.deps.content.isSuspect(memory.layer.fullDigest)
+    );
+  }
 
   async #restoreWithSize(input: Start, options: RestoreOptions = {}): Promise<DriverSandbox> {
     const { snapshot, sizing } = input;
@@ -294,7 +311,11 @@ export class SandboxStarts {
     size,
     { onlyShrinks = size === 0 } = {},
   ) => {
-    if (onlyShrinks) return this.pool.shrink(snapshot, guest, size);
+    if (onlyShrinks) {
+      await this.pool.shrink(snapshot, guest, size);
+      if (size === 0 && this.bases.isBase(snapshot)) this.bases.collectSoon();
+      return;
+    }
     // Nothing may be awaited before the size is set, because the last call counts.
     const needs = Promise.all([
       this.#vms.restoreDeps(),

@@ -4,16 +4,14 @@ import {
   type RuntimeDriver,
   getArchitecture,
   isAppError,
-  needsOwnBoot,
   untilAborted,
 } from "../../../domain/index.ts";
 import { removeDurably } from "../../../system/durable.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
-import { findTemplateClass } from "../starts/base-snapshots.ts";
-import { withBootSpace } from "../starts/boot-space.ts";
+import { findTemplateClass } from "../starts/size-classes.ts";
+import { startAndSave } from "../starts/template-start.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
-import { bootTemplate } from "../snapshots/template-boot.ts";
 import { copyFiles, exportFiles, importFiles } from "../snapshots/transfer.ts";
 
 const ignore = (): void => undefined;
@@ -39,30 +37,23 @@ export function createSnapshotStore(vms: Supervisor, { bases }: SandboxStarts) {
       const assets = await hypervisor.assets(architecture);
       signal.throwIfAborted();
       const watchDisk = vms.disks.watchBoot({ templateId: input.templateId });
-      const boots = { memoryMib: input.guest.memoryMib, isIdle: !needsOwnBoot(input.guest) };
-      const boot = () =>
-        withBootSpace(withSpace, { boots }, () =>
-          bootTemplate({ ...input, ...deps, assets, signal, onLog, onStep, watchDisk }),
-        );
+      const start = { ...input, ...deps, assets, signal, onLog, onStep, watchDisk, withSpace };
+      const save = () => startAndSave(bases, { ...start, isOfTemplate: true });
       const sizeClass = input.usesBase === true ? findTemplateClass(input.guest) : undefined;
-      if (sizeClass === undefined) return write(input.dir, boot);
+      if (sizeClass === undefined) return write(input.dir, save);
+      const image = { ...input, sizeClass, architecture, memoryMib: input.guest.memoryMib };
       return write(input.dir, () =>
-        bases
-          .link(
-            { ...input, sizeClass, architecture, memoryMib: input.guest.memoryMib },
-            { signal, onStep, withSpace },
-          )
-          .catch((error: unknown) => {
-            if (!isAppError(error, "size_unavailable")) throw error;
-            onStep(`this node has no base snapshot, so the image is booted: ${error.message}`);
-            return boot();
-          }),
+        bases.link(image, { signal, onStep, withSpace }).catch((error: unknown) => {
+          if (!isAppError(error, "size_unavailable")) throw error;
+          return save();
+        }),
       );
     },
     async removeSnapshot({ dir }) {
       await worker.dropWarmVms(dir);
       await removeDurably(dir);
       hypervisor.layeredDisks.deps.content.noteRelease();
+      bases.collectSoon();
     },
     flattenSnapshot: (input, { signal } = {}) => hypervisor.flatten(input, vms.until(signal)),
     flattenChanges: (input, { signal } = {}) => hypervisor.flattenChanges(input, vms.until(signal)),

@@ -15,12 +15,14 @@ import { roomToGrow } from "../guests/machine-size.ts";
 import { listWrittenVolumes, refuseVolumes, type WrittenVolume } from "../guests/volumes.ts";
 import { readVersions, snapshotLive } from "../snapshots/live-snapshot.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
-import { bootTemplate } from "../snapshots/template-boot.ts";
+import type { BaseSnapshots } from "../starts/base-snapshots.ts";
+import { startAndSave } from "../starts/template-start.ts";
 import type { RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 export function snapshotSandbox(
   vms: Supervisor,
+  bases: BaseSnapshots,
   ...[input, options]: Parameters<RuntimeDriver["snapshotSandbox"]>
 ): Promise<DriverSnapshot> {
   const { sandboxId, snapshotId, dir, sync = false, boot: guest, savedVolumes = [] } = input;
@@ -37,7 +39,7 @@ export function snapshotSandbox(
         if (guest !== undefined) {
           const watchDisk = vms.disks.watchBoot({ sandboxId });
           const wanted = { snapshotId, dir, takenDir, guest, watchDisk, volumes };
-          return await snapshotFiles(await vms.restoreDeps(), live, wanted);
+          return await snapshotFiles(await vms.restoreDeps(), bases, live, wanted);
         }
         // Fails before the guest is suspended.
         await readVersions(live);
@@ -64,12 +66,13 @@ interface DiskSnapshot {
 }
 
 /**
- * Boots the disk once, as for a template, so that sandboxes of the snapshot start as fast as
+ * Starts the disk once, as for a template, so that sandboxes of the snapshot start as fast as
  * others.
  * @throws AppError snapshot_failed, or the signal's reason
  */
 async function snapshotFiles(
   deps: RestoreDeps,
+  bases: BaseSnapshots,
   live: LiveSandbox,
   { snapshotId, dir, takenDir, guest, watchDisk, volumes }: DiskSnapshot,
 ): Promise<DriverSnapshot> {
@@ -85,7 +88,7 @@ async function snapshotFiles(
   try {
     if (taken.unsynced !== undefined) throw new Error(taken.unsynced);
     const assets = await hypervisor.assets(getArchitecture(guest));
-    const booted = await bootTemplate({
+    const booted = await startAndSave(bases, {
       ...deps,
       templateId: taken.templateId,
       rootfsPath: (await readSnapshot(taken)).rootfsPath,
@@ -100,6 +103,8 @@ async function snapshotFiles(
       onLog: () => undefined,
       onStep,
       watchDisk,
+      // The caller has reserved the space.
+      withSpace: undefined,
     });
     return { ...booted, snapshotId, timings: { ...booted.timings, ...taken.timings } };
   } catch (cause) {

@@ -39,10 +39,11 @@ export async function snapshotLive(
     volumes = [],
     savesVolumes = false,
     reclaimsCache = false,
+    keepsPacks = false,
     holdPolicy,
   }: { snapshotId: string; dir: string; savesVolumes?: boolean; holdPolicy: HoldPolicy } & Pick<
     SaveOptions,
-    "sync" | "volumes" | "reclaimsCache"
+    "sync" | "volumes" | "reclaimsCache" | "keepsPacks"
   >,
 ): Promise<DriverSnapshot> {
   const { record, clock, signal, hypervisor } = live;
@@ -59,6 +60,7 @@ export async function snapshotLive(
       volumes,
       hold,
       reclaimsCache,
+      keepsPacks,
       staySuspended: false,
     });
     signal.throwIfAborted();
@@ -115,6 +117,8 @@ interface SaveOptions {
   readonly isSuspended?: boolean;
   /** Leaves out the cold cache of files. A state that many sandboxes share is faster with it. */
   readonly reclaimsCache?: boolean;
+  /** See `Vm.save`. */
+  readonly keepsPacks?: boolean;
   /** Begins and ends `hold`, with more steps. */
   readonly saveHold?: SaveHold;
   /** Volumes that get new overlays at the same moment. The caller may seal them. */
@@ -137,6 +141,7 @@ export async function saveVm(
     volumes = [],
     isSuspended = false,
     reclaimsCache = false,
+    keepsPacks = false,
   }: SaveOptions,
 ): Promise<SaveTimings & { readonly unsynced: string }> {
   const [disks, disk] = [live.hypervisor.layeredDisks, vmDisk(live.vm.dir)];
@@ -149,6 +154,7 @@ export async function saveVm(
     disks: [disk, ...volumes],
     digests: live.hypervisor.memoryDigests,
     staySuspended,
+    keepsPacks,
     hold: saveHold,
     async beforeSuspend() {
       if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);

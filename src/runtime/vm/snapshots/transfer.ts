@@ -25,7 +25,7 @@ import {
 } from "../../disk/disk-transfer.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import { writeFullMemory } from "../../memory/full-memory.ts";
-import { MEMORY_FILES, describeStateFile, readSavedMemory } from "../../memory/saved-memory.ts";
+import { MEMORY_FILES, describeStateFile } from "../../memory/saved-memory.ts";
 import { listSavedDisks, saveVolumes } from "../folders/saved-volumes.ts";
 import {
   flush,
@@ -83,18 +83,23 @@ const descriptionSchema = z.strictObject({
     .optional(),
   online_cpus: z.int().positive().optional(),
   online_memory_mib: z.int().positive().optional(),
+  max_cpus: z.int().positive().optional(),
+  max_memory_mib: z.int().positive().optional(),
   awaits_image: z.literal(1).optional(),
   ...Object.fromEntries(DRIVES.map((name) => [name, z.int().min(-1).optional()])),
   ...Object.fromEntries(VOLUME_KEYS.map((name) => [name, z.int().positive().optional()])),
 });
 
-/** @throws Error when the online part is not within the machine */
-function parseOnline(description: z.infer<typeof descriptionSchema>) {
-  const { online_cpus: cpus, online_memory_mib: memoryMib } = description;
-  if (cpus === undefined || memoryMib === undefined) return {};
-  if (cpus <= description.cpus && memoryMib <= description.memory_mib)
-    return { online: { cpus, memoryMib } };
-  throw new Error("the guest is described as larger than its machine");
+/** @throws Error when a size is not within the machine */
+function parseSizes(description: z.infer<typeof descriptionSchema>) {
+  const toSize = (cpus: number | undefined, memoryMib: number | undefined) => {
+    if (cpus === undefined || memoryMib === undefined) return undefined;
+    if (cpus <= description.cpus && memoryMib <= description.memory_mib) return { cpus, memoryMib };
+    throw new Error("the guest is described as larger than its machine");
+  };
+  const online = toSize(description.online_cpus, description.online_memory_mib);
+  const sizeLimit = toSize(description.max_cpus, description.max_memory_mib);
+  return { ...(online && { online }), ...(sizeLimit && { sizeLimit }) };
 }
 
 const describe = async ({
@@ -117,17 +122,21 @@ const describe = async ({
     online_cpus: machine.online.cpus,
     online_memory_mib: machine.online.memoryMib,
   }),
+  ...(machine.sizeLimit && {
+    max_cpus: machine.sizeLimit.cpus,
+    max_memory_mib: machine.sizeLimit.memoryMib,
+  }),
   ...(awaitsImage && { awaits_image: 1 }),
 });
 
 /**
- * Exports the memory and the disk as one file each, which need nothing else of this cluster.
+ * Exports each disk as one file, and by default the memory too.
  * @throws AppError snapshot_not_found when the snapshot is incomplete; snapshot_failed
  */
 export async function exportFiles(
   { deps, work }: Supervisor,
   snapshot: DriverSnapshot,
-  options: { signal?: AbortSignal },
+  { keepsMemoryLayer = false, ...options }: { signal?: AbortSignal; keepsMemoryLayer?: boolean },
 ): Promise<SnapshotExport> {
   const { format, memoryDigests, layeredDisks } = deps.hypervisor;
   // Holds these files until the export is released.
@@ -141,10 +150,12 @@ export async function exportFiles(
     endUse();
   };
   try {
-    const memory = await readSavedMemory(snapshot.dir);
+    const { names, memory } = await listStateFiles(format, snapshot.dir);
+    // Damaged memory would travel under a new digest.
+    await memoryDigests.verify(memory);
     await resetFolder(scratchDir);
     const files = [];
-    for (const name of format.stateFiles) {
+    for (const name of keepsMemoryLayer ? names : format.stateFiles) {
       const isLayered = name === MEMORY_FILES.full && memory.layer !== undefined;
       const path = join(isLayered ? scratchDir : snapshot.dir, name);
       if (isLayered) {
@@ -188,7 +199,7 @@ export async function exportLayers(
   });
   const disk = readDisk(snapshotDisk(dir));
   const files = [
-    ...names.map((name) => describeStateFile(dir, name)),
+    ...names.map((name) => describeStateFile({ dir, memory }, name)),
     ...describeLayers(disk),
     ...disk.files.filter(isFlatFile).map(({ path }) => ({ name: FLAT_DISK, path })),
     ...listVolumeLayers(dir, record),
@@ -288,7 +299,7 @@ export async function importFiles(
       volumeDrives: parseDrives(input.description),
       ...(description.balloon && { hasBalloon: true as const }),
       ...(description.subnet !== undefined && { subnet: description.subnet }),
-      ...parseOnline(description),
+      ...parseSizes(description),
     };
     const stage = description.awaits_image === undefined ? {} : { awaitsImage: true as const };
     const saved = await importVolumes(hypervisor.layeredDisks, input, work);

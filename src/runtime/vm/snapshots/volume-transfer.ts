@@ -66,11 +66,12 @@ export async function importVolumes(
   const volumeBytes = VOLUME_KEYS.flatMap((key) => description[key] ?? []);
   for (const [slot, disk] of listSavedDisks(dir, { volumeBytes }).entries()) {
     const sizeBytes = volumeBytes[slot] ?? 0;
+    const hasLayers = isLayered && !files.some(({ name }) => name === toFlatName(slot));
     const own = files.filter(({ name }) =>
-      isLayered ? name.startsWith(toPrefix(slot)) : name === toFlatName(slot),
+      hasLayers ? name.startsWith(toPrefix(slot)) : name === toFlatName(slot),
     );
     if (own[0] === undefined) throw new Error(`${savedVolumeName(slot)} is missing from the files`);
-    const entries = isLayered
+    const entries = hasLayers
       ? await parseLayers(disks.deps, own)
       : [await parseFlatLayer(disks.deps, own[0], sizeBytes)];
     await disks.replace(disk, { sizeBytes, files: entries });

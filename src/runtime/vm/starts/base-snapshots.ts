@@ -1,153 +1,57 @@
 /**
  * This host's base snapshots: guests that were saved without a root disk, one for each class of
- * largest size. Any image can be restored on a base, so it needs no boot and no memory file of its
- * own. Snapshots and sandboxes hold hard links to a base's files, so removing a base harms none.
+ * largest size. Any image can start on a base, so it needs no boot and no full memory of its own.
+ * Snapshots and sandboxes hold hard links to a base's files, so removing a base harms none.
  */
 import { hash } from "node:crypto";
-import { chmod, link, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
+  ARCHITECTURES,
+  type AppError,
   type ComponentVersions,
+  type DriverBases,
   type DriverSnapshot,
-  type GuestSize,
-  type GuestSpec,
   type WithSpace,
-  MAX_GUEST_SIZE,
-  MIN_GUEST_MEMORY_MIB,
-  explainFailure,
-  fitsSize,
-  isNoFile,
-  needsOwnBoot,
-  toGuestSize,
+  isAppError,
   toMachineKey,
   untilAborted,
 } from "../../../domain/index.ts";
-import { makeFolders } from "../../../system/durable.ts";
-import { readStatus } from "../../../system/files/small-reads.ts";
-import {
-  DISK_INDEX,
-  type Disk,
-  type DiskLocation,
-  createDiskFolder,
-} from "../../disk/disk-folder.ts";
-import { toSealedPart } from "../../disk/layered-disks.ts";
+import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
+import type { WorkQueues } from "../../../system/work/work-queues.ts";
 import { agentVersion } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { assertKernelFits } from "../../guest/kernel-memory.ts";
-import { MEMORY_FILES } from "../../memory/saved-memory.ts";
-import { findProblem } from "../folders/data-paths.ts";
-import { exists, foldersIn } from "../folders/sandbox-folders.ts";
-import { resetFolder, roundTiming, workFolder } from "../folders/snapshot-folders.ts";
-import { snapshotDisk } from "../folders/vm-folder.ts";
-import { DEFAULT_DRIVES, countDrives } from "../guests/drive-count.ts";
-import { countBlocks, maxSize, onlineSize } from "../guests/machine-size.ts";
-import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/snapshot-record.ts";
-import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
-import type { RestoreDeps, SnapshotRecord } from "../hypervisor.ts";
-import { withBootSpace } from "./boot-space.ts";
-import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
-import type { WorkQueues } from "../../../system/work/work-queues.ts";
+import { readSavedMemory } from "../../memory/saved-memory.ts";
 import { assertBootsBase } from "../../old-guests/index.ts";
-
-export interface SizeClass {
-  readonly max: GuestSize;
-  /** The memory that is online in the base, and the least that its sandboxes have. */
-  readonly bootMib: number;
-  /** The machine has drives for at least this many volumes. */
-  readonly volumeCount?: number | undefined;
-}
-
-/** Small machines first: QEMU keeps a thread and tables also for what is offline. */
-const MAX_SIZES: readonly GuestSize[] = [
-  { cpus: 4, memoryMib: 4_096 },
-  { cpus: 16, memoryMib: 16_384 },
-  MAX_GUEST_SIZE,
-];
-
-/**
- * Bringing memory online takes time, and takes 1.6 % of its size from the host for each sandbox.
- * Sandboxes of the default size or more therefore get a base snapshot with this much memory online.
- */
-const DEFAULT_BOOT_MIB = 2_048;
-
-/** Finds the smallest class for a sandbox that starts with `size`, and may grow to `wanted`. */
-export function findSizeClass(
-  size: GuestSize,
-  wanted: GuestSize,
-  volumeCount?: number,
-): SizeClass | undefined {
-  const max = MAX_SIZES.find((size) => fitsSize(wanted, size));
-  if (max === undefined) return undefined;
-  const isLarge = countBlocks(size.memoryMib) >= countBlocks(DEFAULT_BOOT_MIB);
-  // The kernel keeps tables for each possible processor.
-  const least = max === MAX_GUEST_SIZE ? 2 * MIN_GUEST_MEMORY_MIB : MIN_GUEST_MEMORY_MIB;
-  return { max, bootMib: isLarge ? DEFAULT_BOOT_MIB : least, volumeCount };
-}
-
-/**
- * Finds the class in which a template's sandboxes can double their size. Undefined for a template
- * that needs a boot of its own, so that its sandboxes are ready at once.
- */
-export function findTemplateClass(guest: GuestSpec): SizeClass | undefined {
-  if (needsOwnBoot(guest)) return undefined;
-  const size = toGuestSize(guest);
-  const doubled = { cpus: size.cpus * 2, memoryMib: size.memoryMib * 2 };
-  return findSizeClass(size, doubled) ?? findSizeClass(size, size);
-}
-
-/** Raises the memory of a class that is too small for the node's kernel. */
-function fitKernel(sizeClass: SizeClass, { record }: GuestAssets): SizeClass {
-  return { ...sizeClass, bootMib: Math.max(sizeClass.bootMib, record.min_memory_mib) };
-}
-
-/** A base to which nothing links is kept for this long, because another costs a boot. */
-const UNUSED_MS = 60 * 60_000;
-/** Stands in for the root filesystem during the boot. */
-const PLACEHOLDER = { name: "placeholder", bytes: 4_096 } as const;
-
-function toPrefix({ max, bootMib, volumeCount }: SizeClass): string {
-  const drives = countDrives(volumeCount);
-  const size = `cpus${max.cpus}-mib${bootMib}to${max.memoryMib}-`;
-  return drives === DEFAULT_DRIVES ? size : `${size}drives${drives}-`;
-}
-
-export const toBaseGuest = ({ bootMib }: Pick<SizeClass, "bootMib">): GuestSpec => ({
-  command: [],
-  args: [],
-  env: [],
-  workingDir: "/",
-  // Most templates have two processors, so their starts need not change the number.
-  cpuMillis: 2_000,
-  memoryMib: bootMib,
-  exposedPorts: [],
-});
+import { findProblem } from "../folders/data-paths.ts";
+import { roundTiming } from "../folders/snapshot-folders.ts";
+import { readIntactSnapshot } from "../folders/snapshot-record.ts";
+import { maxSize, onlineSize } from "../guests/machine-size.ts";
+import type { RestoreDeps, SnapshotRecord } from "../hypervisor.ts";
+import { bootTemplate } from "../snapshots/template-boot.ts";
+import { readDiskSize } from "../snapshots/template-save.ts";
+import { importFiles } from "../snapshots/transfer.ts";
+import type { WorkerRole } from "../supervision/supervisor.ts";
+import { BaseFolders, UNUSED_MS, parseKind, toPrefix } from "./base-folders.ts";
+import { linkImage, type ImageOnBase } from "./base-link.ts";
+import { withBootSpace } from "./boot-space.ts";
+import { fitKernel, toBaseGuest, type SizeClass } from "./size-classes.ts";
 
 export interface BaseDeps extends Omit<RestoreDeps, "launcher"> {
   /** Exclusive folder, on the file system of the sandboxes. */
   readonly dir: string;
   readonly closing: AbortSignal;
   readonly queues: WorkQueues;
+  readonly worker: Pick<
+    WorkerRole,
+    "fetchBase" | "onBasesChange" | "onBasesRemoved" | "dropWarmVms"
+  >;
 }
 
-export interface ImageOnBase {
-  readonly templateId: string;
-  readonly rootfsPath: string;
-  readonly sizeClass: SizeClass;
-  /** What the image is to start with. */
-  readonly memoryMib: number;
-  readonly architecture: string;
-  /** What was written over the image before. The snapshot gets links to its files. */
-  readonly disk?: DiskLocation;
-  /** A VM goes on writing to `disk`, so only its sealed layers are taken. */
-  readonly isWritten?: boolean;
-  /** The new snapshot's folder. */
-  readonly dir: string;
-}
-
-interface LinkOptions {
+export interface BaseOptions {
   readonly signal: AbortSignal;
   readonly onStep?: (step: string) => void;
-  /** The field is required, because any link may first have to boot the base snapshot. */
+  /** The field is required, because any use may first have to boot the base snapshot. */
   readonly withSpace: WithSpace | undefined;
 }
 
@@ -156,40 +60,54 @@ interface Current extends Pick<RestoreDeps, "launcher"> {
   readonly assets: GuestAssets;
   readonly versions: ComponentVersions;
   /** End of the names of the bases for these versions. */
-  readonly suffix: string;
+  readonly kind: string;
 }
+
+/** Wraps the boot of a base, for example to reserve its space. */
+type AroundBoot = (boot: () => Promise<DriverSnapshot>) => Promise<DriverSnapshot>;
+
+const TEMPLATE_ID = "base";
+/** Groups the reasons for a collection, and lets work on a base end. */
+const COLLECT_MS = 2_000;
 
 const ignore = (): void => undefined;
 
 export class BaseSnapshots {
   readonly #deps: BaseDeps;
-  /** Checks and boots under way, by the base's name. All callers share them. */
-  readonly #preparing = new Map<string, Promise<DriverSnapshot>>();
+  readonly #folders: BaseFolders;
+  /** Fetches and boots under way, by the base's name. All callers share them. */
+  readonly #making = new Map<string, Promise<unknown>>();
+  /** By name: why a boot has given no base. Each further attempt would cost another boot. */
+  readonly #refusals = new Map<string, AppError>();
   readonly #collection: WorkQueue;
+  /** The folder of the last warning. */
+  #damaged: string | undefined;
 
   constructor(deps: BaseDeps) {
-    this.#deps = deps;
-    this.#collection = deps.queues.start({
+    const { dir, hypervisor, clock, queues } = (this.#deps = deps);
+    const { content, locks } = hypervisor.layeredDisks.deps;
+    this.#folders = new BaseFolders(dir, { format: hypervisor.format, content, clock });
+    this.#collection = queues.start({
       name: "unused-bases",
       retry: RETRY.rebuild,
-      run: () => deps.hypervisor.layeredDisks.deps.locks.run(deps.dir, () => this.#removeUnused()),
+      run: async () => {
+        const kinds = await this.#listKinds();
+        await locks.run(dir, () => this.#removeUnused(kinds));
+      },
     });
   }
 
   isBase = ({ dir }: DriverSnapshot): boolean => dirname(dir) === this.#deps.dir;
 
-  /**
-   * Boots the base of the preferred architecture if this host lacks it. @throws AppError as `link`
-   */
+  /** Provides the base of the preferred architecture. @throws AppError as `link` */
   async prepare(
     wanted: SizeClass,
     beforeBoot: () => Promise<unknown>,
   ): Promise<{ base: DriverSnapshot; bootMib: number }> {
     const current = await this.#current();
     const sizeClass = fitKernel(wanted, current.assets);
-    const dir = join(this.#deps.dir, toPrefix(sizeClass) + current.suffix);
-    if (!(await this.#use(() => exists(dir)))) await beforeBoot();
-    const base = await this.#prepare(sizeClass, current, ignore);
+    const aroundBoot: AroundBoot = (boot) => beforeBoot().then(boot);
+    const base = await this.#use(() => this.#provide(sizeClass, current, aroundBoot, ignore));
     return { base, bootMib: sizeClass.bootMib };
   }
 
@@ -198,109 +116,97 @@ export class BaseSnapshots {
     const { dir, hypervisor } = this.#deps;
     const { locks } = hypervisor.layeredDisks.deps;
     const release = await locks.run(dir, async () => locks.use(dir));
-    return work().finally(release);
+    return work().finally(() => {
+      release();
+      this.#collection.addAfter(UNUSED_MS);
+    });
   }
 
-  /** Finds the base that a snapshot has links to. Undefined for one that came from another host. */
+  /** Finds the base that a snapshot has links to. Undefined if this host lacks that base. */
   async findLinked(
     snapshot: DriverSnapshot,
     { machine }: SnapshotRecord,
   ): Promise<DriverSnapshot | undefined> {
     const prefix = toPrefix({ max: maxSize(machine), bootMib: onlineSize(machine).memoryMib });
-    const identify = async (dir: string) => {
-      const { dev, ino } = await readStatus(join(dir, MEMORY_FILES.full));
-      return `${dev} ${ino}`;
-    };
-    const wanted = await identify(snapshot.dir);
-    for (const name of await foldersIn(this.#deps.dir)) {
-      const dir = join(this.#deps.dir, name);
-      if (name.startsWith(prefix) && (await identify(dir).catch(ignore)) === wanted)
-        return { ...snapshot, templateId: "base", dir };
-    }
-    return undefined;
+    const dir = await this.#folders.findLinked(snapshot.dir, prefix);
+    return dir === undefined ? undefined : { ...snapshot, templateId: TEMPLATE_ID, dir };
   }
 
   /**
-   * Makes a snapshot of an image that has not started yet. Boots the base if this host lacks it.
+   * Runs work that links the files of a base. Fetches or boots the base if this host lacks it.
    * @throws AppError size_unavailable when this host's guest cannot be a base; guest_boot_failed,
    *   guest_assets_missing, snapshot_failed, driver_unavailable
    */
-  async link(
-    image: ImageOnBase,
-    { signal, onStep = ignore, withSpace }: LinkOptions,
-  ): Promise<DriverSnapshot> {
-    const { clock } = this.#deps;
+  with<T>(
+    wanted: Pick<ImageOnBase, "sizeClass" | "architecture" | "memoryMib">,
+    options: BaseOptions,
+    work: (base: DriverSnapshot) => Promise<T>,
+  ): Promise<T> {
+    return this.#use(async () => {
+      const current = await untilAborted(this.#current(wanted.architecture), options.signal);
+      assertKernelFits(current.assets.record, wanted.memoryMib);
+      const base = await this.#provideWithSpace(wanted.sizeClass, current, options);
+      if (await this.#folders.markUsed(base.dir)) this.#deps.worker.onBasesChange();
+      return work(base);
+    });
+  }
+
+  /** Makes a snapshot of an image that has not started yet. @throws AppError as `with` */
+  async link(image: ImageOnBase, options: BaseOptions): Promise<DriverSnapshot> {
+    const { clock, hypervisor } = this.#deps;
     const began = clock.monotonic();
-    const link = async () => {
-      const diskBytes = await readDiskSize(image.rootfsPath);
-      const current = await untilAborted(this.#current(image.architecture), signal);
-      assertKernelFits(current.assets.record, image.memoryMib);
-      const base = await this.#provide(image.sizeClass, current, { signal, onStep, withSpace });
-      const bytes = await withBootSpace(withSpace, { disk: image.disk }, () =>
-        this.#publish(base, image, diskBytes, signal),
+    const diskBytes = await readDiskSize(image.rootfsPath);
+    return this.with(image, options, async (base) => {
+      const bytes = await withBootSpace(options.withSpace, { disk: image.disk }, () =>
+        linkImage(hypervisor, base, { ...image, diskBytes }, options.signal),
       );
       const timings = { base_ms: roundTiming(clock.monotonic() - began) };
       return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };
-    };
-    return this.#use(link).finally(() => this.#collectLater());
+    });
   }
 
-  /** Boots a base if this host lacks it, and keeps it as if it was just used. @throws as `link` */
-  keep(sizeClass: SizeClass, architecture: string, options: LinkOptions): Promise<void> {
-    const keep = async () => {
-      const { dir } = await this.#provide(sizeClass, await this.#current(architecture), options);
-      const path = join(dir, MEMORY_FILES.full);
-      // This sets the time that `#removeUnused` reads, and not the one by which digests are cached.
-      await chmod(path, (await stat(path)).mode);
-    };
-    return this.#use(keep).finally(() => this.#collectLater());
+  /** Provides a base, and keeps it as if it was just used. @throws AppError as `with` */
+  keep(sizeClass: SizeClass, architecture: string, options: BaseOptions): Promise<void> {
+    return this.#use(async () => {
+      const current = await this.#current(architecture);
+      await this.#folders.touch((await this.#provideWithSpace(sizeClass, current, options)).dir);
+    });
   }
 
-  async #provide(
-    wanted: SizeClass,
-    current: Current,
-    { signal, onStep = ignore, withSpace }: LinkOptions,
-  ): Promise<DriverSnapshot> {
-    const sizeClass = fitKernel(wanted, current.assets);
-    const dir = join(this.#deps.dir, toPrefix(sizeClass) + current.suffix);
-    const isMissing = withSpace !== undefined && !(await exists(dir));
-    const boots = { memoryMib: sizeClass.bootMib, isIdle: true };
-    return withBootSpace(withSpace, isMissing ? { boots } : {}, () =>
-      untilAborted(this.#prepare(sizeClass, current, onStep), signal),
-    );
-  }
-
-  /** @returns the bytes that only the new snapshot takes */
-  async #publish(
-    base: DriverSnapshot,
-    { dir, rootfsPath, disk, isWritten = false }: ImageOnBase,
-    diskBytes: number,
-    signal: AbortSignal,
-  ) {
-    const { format, layeredDisks } = this.#deps.hypervisor;
-    const work = workFolder(dir);
-    await resetFolder(work);
-    try {
-      for (const name of format.stateFiles) await link(join(base.dir, name), join(work, name));
-      const createDisk = ({ files }: Pick<Disk, "files">) =>
-        createDiskFolder(snapshotDisk(work).dir, { sizeBytes: diskBytes, files });
-      await (disk === undefined
-        ? createDisk({ files: [] })
-        : layeredDisks.read(disk, (all) => createDisk(isWritten ? toSealedPart(all) : all)));
-      await layeredDisks.seal(snapshotDisk(work), { signal });
-      const { machine } = await readSnapshot(base);
-      await publishSnapshot(this.#deps.hypervisor, work, dir, {
-        machine,
-        diskBytes,
-        rootfsPath,
-        awaitsImage: true,
-      });
-      return (await stat(join(snapshotDisk(dir).dir, DISK_INDEX))).blocks * 512;
-    } catch (cause) {
-      await rm(work, { recursive: true, force: true });
-      throw explainFailure("snapshot_failed", "the base snapshot could not be linked", cause);
+  list: DriverBases["list"] = async () => {
+    const kinds = (await this.#listKinds()) ?? [];
+    const found = [];
+    for (const { name, kind, dir } of await this.#folders.listInService()) {
+      const { layer } = await readSavedMemory(dir).catch(() => ({ layer: undefined }));
+      if (layer === undefined || !kinds.includes(kind)) continue;
+      found.push({ name, dir, digest: layer.fullDigest, isUsed: await this.#folders.isUsed(dir) });
     }
-  }
+    return found;
+  };
+
+  adopt: DriverBases["adopt"] = async ({ name, isUsed, description, files }) => {
+    const { hypervisor, worker, closing } = this.#deps;
+    const current = (await this.#listCurrent()).find(({ kind }) => kind === parseKind(name));
+    if (current === undefined) return false;
+    const { versions } = current;
+    const replaced = await this.#withName(name, async () => {
+      const before = await this.#folders.find(name);
+      const place = await this.#folders.allocate(name);
+      const input = { ...place, templateId: TEMPLATE_ID, versions, description, files };
+      await importFiles(hypervisor, { ...input, isLayered: true }, closing);
+      if (isUsed) await this.#folders.markUsed(place.dir);
+      return before;
+    });
+    if (replaced !== undefined) await worker.dropWarmVms(replaced.dir);
+    worker.onBasesChange();
+    return true;
+  };
+
+  /** Removes the bases that nothing needs. Never rejects. */
+  collect: DriverBases["collect"] = () => this.#collection.runNow();
+
+  /** Call this when something has ended that may have been the last user of a base. */
+  collectSoon = (): void => this.#collection.addAfter(COLLECT_MS);
 
   async #current(architecture?: string): Promise<Current> {
     const { hypervisor } = this.#deps;
@@ -313,106 +219,131 @@ export class BaseSnapshots {
       toMachineKey(versions.extra),
       assets.record.files,
     ]);
-    return { launcher, assets, versions, suffix: hash("sha256", inputs).slice(0, 16) };
+    return { launcher, assets, versions, kind: hash("sha256", inputs).slice(0, 16) };
   }
 
-  #prepare(sizeClass: SizeClass, current: Current, onStep: (step: string) => void) {
-    const name = toPrefix(sizeClass) + current.suffix;
-    const { dir, hypervisor, closing } = this.#deps;
-    const { locks } = hypervisor.layeredDisks.deps;
-    const findOrBoot = () => this.#findOrBoot(name, sizeClass, current, onStep);
-    // The boot goes on when its callers have left, and another thread may need the same base.
-    const preparing =
-      this.#preparing.get(name) ??
-      this.#use(() => locks.run(join(dir, name), findOrBoot, closing)).finally(() =>
-        this.#preparing.delete(name),
-      );
-    this.#preparing.set(name, preparing);
-    return preparing;
+  /** Leaves out the architectures of which this host can have no base now. */
+  async #listCurrent(): Promise<Current[]> {
+    const all = Object.keys(ARCHITECTURES).map((architecture) =>
+      this.#current(architecture).catch((): Current[] => []),
+    );
+    return (await untilAborted(Promise.all(all), this.#deps.closing)).flat();
   }
 
-  async #findOrBoot(
-    name: string,
+  /** Undefined while the host can start no guest, which says nothing about its bases. */
+  async #listKinds(): Promise<string[] | undefined> {
+    const kinds = (await this.#listCurrent()).map(({ kind }) => kind);
+    return kinds.length === 0 ? undefined : kinds;
+  }
+
+  #provideWithSpace(
+    wanted: SizeClass,
+    current: Current,
+    { signal, onStep = ignore, withSpace }: BaseOptions,
+  ): Promise<DriverSnapshot> {
+    const sizeClass = fitKernel(wanted, current.assets);
+    const boots = { memoryMib: sizeClass.bootMib, isIdle: true };
+    const aroundBoot: AroundBoot = (boot) => withBootSpace(withSpace, { boots }, boot);
+    return untilAborted(this.#provide(sizeClass, current, aroundBoot, onStep), signal);
+  }
+
+  async #provide(
     sizeClass: SizeClass,
-    { launcher, assets, versions }: Current,
+    current: Current,
+    aroundBoot: AroundBoot,
     onStep: (step: string) => void,
   ): Promise<DriverSnapshot> {
-    const { hypervisor, log, closing: signal } = this.#deps;
-    const dir = join(this.#deps.dir, name);
-    const found = {
-      templateId: "base",
-      driver: hypervisor.format.driver,
-      dir,
-      versions,
-      bytes: 0,
-      timings: {},
+    const name = toPrefix(sizeClass) + current.kind;
+    const find = () => this.#findIntact(name, current);
+    const refusal = this.#refusals.get(name);
+    if (refusal !== undefined) throw refusal;
+    const fetch = () => this.#share(`fetch ${name}`, () => this.#deps.worker.fetchBase(name));
+    const boot = () =>
+      this.#share(`boot ${name}`, () =>
+        this.#withName(name, async () => (await find()) ?? this.#boot(sizeClass, current, onStep)),
+      );
+    return (await find()) ?? (await fetch().then(find)) ?? aroundBoot(boot);
+  }
+
+  /** The work goes on when its callers have left. */
+  #share<T>(key: string, work: () => Promise<T>): Promise<T> {
+    const making = this.#making.get(key) ?? work().finally(() => this.#making.delete(key));
+    this.#making.set(key, making);
+    return making as Promise<T>;
+  }
+
+  /** Another thread may need the same base. */
+  #withName<T>(name: string, work: () => Promise<T>): Promise<T> {
+    const { dir, hypervisor, closing } = this.#deps;
+    return this.#use(() => hypervisor.layeredDisks.deps.locks.run(join(dir, name), work, closing));
+  }
+
+  async #findIntact(name: string, { versions }: Current): Promise<DriverSnapshot | undefined> {
+    const { hypervisor, log } = this.#deps;
+    const { format, memoryDigests } = hypervisor;
+    const { dir } = (await this.#folders.find(name)) ?? {};
+    if (dir === undefined) return undefined;
+    const verify = async () => {
+      await memoryDigests.verify(await readSavedMemory(dir));
+      await readIntactSnapshot(format, dir);
+      await format.assertHeaders(dir);
     };
-    const { format } = hypervisor;
-    const problem = await findProblem(
-      readIntactSnapshot(format, dir).then(() => format.assertHeaders(dir)),
-    );
-    if (problem === undefined) return found;
-    // Replacing a base snapshot loses nothing: it has no user's data, and its users have their own
-    // links.
-    if (await exists(dir)) log.warn("a base snapshot is damaged, and is made again", { problem });
-    onStep("booting this node's base snapshot, which later images share");
-    const rootfsPath = join(this.#deps.dir, PLACEHOLDER.name);
-    await makeFolders(this.#deps.dir, 0o700);
-    // Never emptied: the base of another class may be booting from it.
-    await writeFile(rootfsPath, "", { flag: "a", mode: 0o600 });
-    await truncate(rootfsPath, PLACEHOLDER.bytes);
+    const problem = await findProblem(verify());
+    if (problem === undefined)
+      return {
+        templateId: TEMPLATE_ID,
+        driver: format.driver,
+        dir,
+        versions,
+        bytes: 0,
+        timings: {},
+      };
+    // That loses nothing: a base has no user's data, and its users have their own links.
+    if (this.#damaged !== dir)
+      log.warn("a base snapshot is damaged, and is made again", { problem });
+    this.#damaged = dir;
+    return undefined;
+  }
+
+  async #boot(sizeClass: SizeClass, current: Current, onStep: (step: string) => void) {
+    const { log, worker, closing: signal } = this.#deps;
+    const name = toPrefix(sizeClass) + current.kind;
+    onStep("booting a base snapshot, which later images share");
     const booted = await bootTemplate({
       ...this.#deps,
-      launcher,
-      assets,
+      ...(await this.#folders.allocate(name)),
+      launcher: current.launcher,
+      assets: current.assets,
       signal,
-      templateId: found.templateId,
-      rootfsPath,
-      dir,
+      templateId: TEMPLATE_ID,
       onLog: ignore,
       onStep: ignore,
       guest: toBaseGuest(sizeClass),
       maxSize: sizeClass.max,
       volumeCount: sizeClass.volumeCount,
       isBase: true,
+    }).catch((error: unknown) => {
+      if (isAppError(error, "size_unavailable")) this.#refusals.set(name, error);
+      throw error;
     });
     log.info("a base snapshot was made", { name, bytes: booted.bytes, ...booted.timings });
+    worker.onBasesChange();
     return booted;
   }
 
-  /**
-   * Removes the bases that nothing has used lately, such as those of replaced guest files. Never
-   * rejects.
-   */
-  collect(): Promise<void> {
-    return this.#collection.runNow();
-  }
-
-  async #removeUnused(): Promise<void> {
-    const { dir, hypervisor, clock } = this.#deps;
+  async #removeUnused(kinds: readonly string[] | undefined): Promise<void> {
+    const { dir, hypervisor, worker } = this.#deps;
     const { content, locks } = hypervisor.layeredDisks.deps;
-    if (await locks.isUsed(dir)) return this.#collectLater();
-    const names = await foldersIn(dir);
-    for (const name of names) {
-      const uses = hypervisor.format.stateFiles.map((file) =>
-        stat(join(dir, name, file)).then(
-          // A new link, and the removal of a link, both set this time.
-          (found) =>
-            content.countUses(found) > 1 || Math.abs(clock.now() - found.ctimeMs) < UNUSED_MS,
-          (error: unknown) => !isNoFile(error),
-        ),
-      );
-      if ((await Promise.all(uses)).includes(true)) this.#collectLater();
-      else await rm(join(dir, name), { recursive: true, force: true });
-    }
-  }
-
-  #collectLater(): void {
-    this.#collection.addAfter(UNUSED_MS);
+    if (await locks.isUsed(dir)) return this.collectSoon();
+    const { kept, removed } = await this.#folders.removeUnused(kinds);
+    if (kept > 0) this.#collection.addAfter(UNUSED_MS);
+    if (removed === 0) return;
+    content.noteRelease();
+    worker.onBasesRemoved();
   }
 
   /** Call this when `closing` is aborted. */
   async close(): Promise<void> {
-    await Promise.allSettled([this.#collection.stop(), ...this.#preparing.values()]);
+    await Promise.allSettled([this.#collection.stop(), ...this.#making.values()]);
   }
 }

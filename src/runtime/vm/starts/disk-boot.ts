@@ -16,16 +16,17 @@ import { toIdleGuest } from "../folders/stopped-disk.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import { roomToGrow } from "../guests/machine-size.ts";
 import { listServedPaths } from "../guests/volumes.ts";
-import { bootTemplate } from "../snapshots/template-boot.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
-import { findSizeClass, type BaseSnapshots } from "./base-snapshots.ts";
-import { isSpaceRefusal, withBootSpace } from "./boot-space.ts";
+import type { BaseSnapshots } from "./base-snapshots.ts";
+import { isSpaceRefusal } from "./boot-space.ts";
 import type { RestoreInput } from "./restore.ts";
+import { findSizeClass } from "./size-classes.ts";
+import { startAndSave } from "./template-start.ts";
 
 const ignore = (): void => undefined;
 
 /**
- * An image starts on a base snapshot where the host can have one. A disk is booted.
+ * An image only links a base snapshot where the host can have one. A disk is started and saved.
  * @param options.dir folder for the new snapshot, which the caller removes
  * @returns with `isGated` if the saved command waits for the sandbox's mounts
  * @throws AppError restore_failed, driver_unavailable, guest_assets_missing; the signal's reason
@@ -64,29 +65,28 @@ export async function replaceMemory(
     if (disk !== undefined) await deps.hypervisor.layeredDisks.check(disk);
     const savedCount = disk === undefined ? 0 : volumeBytes.length;
     if (volumes.length < savedCount) throw new Error(`the snapshot needs ${savedCount} volumes`);
-    const writes = { boots: { memoryMib: guest.memoryMib, isIdle: isIdle === true }, disk };
     const lacksMounts =
       volumes.length > savedCount || listServedPaths({ guest, servedPaths }).length > 0;
     const isGated = lacksMounts && isIdle !== true && hasOwnCommand(guest);
-    const booted = await withBootSpace(withSpace, writes, () =>
-      bootTemplate({
-        ...deps,
-        ...image,
-        sandboxId,
-        disk,
-        guest: isIdle === true ? toIdleGuest(guest) : guest,
-        isGated,
-        maxSize,
-        volumes: toSavedVolumes(snapshot.dir, volumes.slice(0, savedCount)),
-        volumeCount: volumes.length,
-        assets,
-        signal,
-        onLog: ignore,
-        onStep: ignore,
-        changes: vms.startChanges.find(sandboxId),
-        watchDisk: vms.disks.watchBoot({ sandboxId }),
-      }),
-    );
+    const booted = await startAndSave(bases, {
+      ...deps,
+      ...image,
+      sandboxId,
+      disk,
+      guest: isIdle === true ? toIdleGuest(guest) : guest,
+      isGated,
+      maxSize,
+      volumes: toSavedVolumes(snapshot.dir, volumes.slice(0, savedCount)),
+      volumeCount: volumes.length,
+      assets,
+      signal,
+      onLog: ignore,
+      onStep: ignore,
+      changes: vms.startChanges.find(sandboxId),
+      watchDisk: vms.disks.watchBoot({ sandboxId }),
+      withSpace,
+      isIdle: isIdle === true,
+    });
     const timings = { boot_ms: Math.round(deps.clock.monotonic() - began) };
     return { ...booted, ...snapshotIds(snapshot), timings, isGated };
   } catch (cause) {

@@ -5,7 +5,7 @@ import { startBeside } from "../../agent/guest-background.ts";
 import { startMain } from "../../agent/guest-start.ts";
 import { awaitAfterGate, closeGate, toGatedGuest } from "../../agent/mount-gate.ts";
 import type { PortMap } from "../hypervisor.ts";
-import { awaitProbe } from "../snapshots/template-boot.ts";
+import { awaitProbe } from "../snapshots/ready-guest.ts";
 
 export interface ImageStart {
   readonly connection: AgentConnection;

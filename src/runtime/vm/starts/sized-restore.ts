@@ -16,7 +16,8 @@ import {
   formatGuestSize,
   isAppError,
 } from "../../../domain/index.ts";
-import { findSizeClass, type BaseSnapshots } from "./base-snapshots.ts";
+import type { BaseSnapshots } from "./base-snapshots.ts";
+import { findSizeClass } from "./size-classes.ts";
 import type { SnapshotRecord } from "../hypervisor.ts";
 import { countBlocks, maxSize, onlineSize } from "../guests/machine-size.ts";
 

@@ -5,8 +5,8 @@
 import type { DriverSnapshot, PoolKind } from "../../../domain/index.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import type { NetworkPolicy, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
-import { readDiskSize } from "../snapshots/template-boot.ts";
-import { toBaseGuest } from "./base-snapshots.ts";
+import { readDiskSize } from "../snapshots/template-save.ts";
+import { toBaseGuest } from "./size-classes.ts";
 import type { WarmVm } from "./warm-pool.ts";
 
 /** Keeps of the guest's settings only those that a running VM cannot change. */

@@ -58,6 +58,10 @@ export interface WorkerRole {
   readonly poolConcurrency: number;
   /** Ends the warm VMs that any worker has for the snapshot in that folder. */
   readonly dropWarmVms: (snapshotDir: string) => Promise<void>;
+  /** Resolves when the host has another node's base of that name, or no node has given it. */
+  readonly fetchBase: (name: string) => Promise<void>;
+  readonly onBasesChange: () => void;
+  readonly onBasesRemoved: () => void;
   /** Returns the path of an empty file system for warm guests. */
   readonly prepareScratchDisk: () => Promise<string>;
 }

@@ -3,6 +3,7 @@ import { isAbsolute } from "node:path";
 import type {
   AwaitTurn,
   Changes,
+  DriverBases,
   DriverDisks,
   DriverLayers,
   DriverMoves,
@@ -182,6 +183,7 @@ function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {
   }
   return {
     onChange: (onDiskChange) => void Object.assign(listeners, { onDiskChange }),
+    onDamage: (repair) => void Object.assign(listeners, { repair }),
     async compact(key, options) {
       const compact = ({ driver }: Remote<ServedDriver>) => driver.layers.compact(key, options);
       // Each deletion changes a disk, which is gone by now.
@@ -194,6 +196,20 @@ function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {
     findWarning: (id) => assignments.find(id)?.status?.warning,
     exportSnapshot: ({ dir, templateId }) =>
       pool.useAny(({ driver }) => driver.layers.exportSnapshot({ dir, templateId })),
+  };
+}
+
+function routeBases(pool: WorkerPool): DriverBases {
+  const { listeners } = pool;
+  return {
+    list: async () =>
+      (await pool.hasBases()) ? pool.useAny(({ driver }) => driver.bases.list()) : [],
+    adopt: (base) => pool.useAny(({ driver }) => driver.bases.adopt(base)),
+    async collect() {
+      if (await pool.hasBases()) await pool.useAny(({ driver }) => driver.bases.collect());
+    },
+    onChange: (onBasesChange) => void Object.assign(listeners, { onBasesChange }),
+    onMissing: (fetchBase) => void Object.assign(listeners, { fetchBase }),
   };
 }
 
@@ -250,6 +266,7 @@ export function createWorkerDriver(
     moves: routeMoves(pool),
     disks: routeDisks(pool),
     layers: routeLayers(pool, disks),
+    bases: routeBases(pool),
     volumes: {
       areSavedIn: ({ dir }) => pool.useAny(({ driver }) => driver.volumes.areSavedIn({ dir })),
       capture: (id, input) =>

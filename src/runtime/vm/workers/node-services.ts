@@ -20,6 +20,11 @@ export interface WorkerEvents {
   onStatus(changes: ReadonlyMap<string, SandboxStatus>): void;
   wake(sandboxId: string): Promise<void>;
   dropWarmVms(snapshotDir: string): Promise<void>;
+  fetchBase(name: string): Promise<void>;
+  onBasesChange(): void;
+  onBasesRemoved(): void;
+  /** Resolves when the node has tried to repair the stored file. */
+  repair(digest: string): Promise<void>;
   prepareScratchDisk(): Promise<string>;
 }
 

@@ -100,12 +100,17 @@ export class ServedDriver {
     const content = (this.#content = new RemoteContent(services));
     const macs = macsDir === undefined ? undefined : createRemoteMacs(services, macsDir);
     const layeredDisks = new LayeredDisks({ ...io, content, macs, locks, random });
-    const memoryDigests = new MemoryDigests(io.readManifest, services.digests);
+    const memoryDigests = new MemoryDigests(io.readManifest, services.digests, (digest) =>
+      events.repair(digest),
+    );
     let scratchDisk: string | undefined;
     const worker = {
       poolConcurrency,
       owns: (sandboxId: string) => this.#owned.has(sandboxId),
       dropWarmVms: (dir: string) => events.dropWarmVms(dir),
+      fetchBase: (name: string) => events.fetchBase(name),
+      onBasesChange: () => events.onBasesChange.notify(),
+      onBasesRemoved: () => events.onBasesRemoved.notify(),
       prepareScratchDisk: async () => (scratchDisk ??= await events.prepareScratchDisk()),
     };
     const driver = createVmDriver(

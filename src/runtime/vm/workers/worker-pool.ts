@@ -61,10 +61,16 @@ export class WorkerPool {
   readonly assignments: Assignments;
   readonly warm: WarmShares<VmWorker>;
   readonly followers: LogFollowers;
-  readonly listeners: Pick<WorkerEvents, "onExit" | "onDiskChange" | "wake"> = {
+  readonly listeners: Omit<
+    WorkerEvents,
+    "onStatus" | "onBasesRemoved" | "dropWarmVms" | "prepareScratchDisk"
+  > = {
     onExit: () => undefined,
     onDiskChange: () => undefined,
     wake: () => Promise.resolve(),
+    fetchBase: () => Promise.resolve(),
+    onBasesChange: () => undefined,
+    repair: () => Promise.resolve(),
   };
   /** The sandboxes whose status says so. */
   readonly unfiltered = new Set<string>();
@@ -139,11 +145,16 @@ export class WorkerPool {
     return lists.length < 2 ? all : all.sort((a, b) => (a.sandboxId < b.sandboxId ? -1 : 1));
   }
 
+  /** Lets a node without base snapshots start no thread for them. */
+  async hasBases(): Promise<boolean> {
+    return (
+      (await foldersIn(join(this.#deps.sandboxesDir, BASES_FOLDER)).catch(() => [])).length > 0
+    );
+  }
+
   /** Implements `RuntimeDriver.reap`. @param isKnown for a name in the sandboxes' folder, which stays */
   async reap(isKnown: (sandboxId: string) => boolean): Promise<readonly number[]> {
-    const { sandboxesDir, stateDir, volumeDirs = [], layeredDisks } = this.#deps;
-    const bases = await foldersIn(join(sandboxesDir, BASES_FOLDER)).catch(() => []);
-    if (bases.length > 0) await this.useAny(({ driver }) => driver.collectBases());
+    const { stateDir, volumeDirs = [], layeredDisks } = this.#deps;
     const living = new Set(
       (await this.list(({ list }) => list())).map((sandbox) => sandbox.sandboxId),
     );
@@ -178,6 +189,15 @@ export class WorkerPool {
       onExit: (sandboxId, pid) => this.listeners.onExit(sandboxId, pid),
       onDiskChange: (key) => this.listeners.onDiskChange(key),
       wake: (sandboxId) => this.listeners.wake(sandboxId),
+      fetchBase: (name) => this.listeners.fetchBase(name),
+      onBasesChange: () => this.listeners.onBasesChange(),
+      onBasesRemoved: () => {
+        this.listeners.onBasesChange();
+        // A stopped sandbox may still link the memory of such a base.
+        for (const { sandboxes } of this.workers)
+          for (const id of sandboxes) this.listeners.onDiskChange(id);
+      },
+      repair: (digest) => this.listeners.repair(digest),
       dropWarmVms: (dir) => this.warm.drop(dir),
       prepareScratchDisk: () => this.#prepareScratchDisk(),
       onStatus: (changes) => {

@@ -234,6 +234,8 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
     if (savedBytes === undefined) return driver.moves.export(id, options);
     const reservation = await space.reserve(savedBytes, "save");
-    return driver.moves.checkpoint(id, options).finally(() => reservation.release());
+    return driver.moves
+      .checkpoint(id, { ...options, isRepeated: true })
+      .finally(() => reservation.release());
   }
 }

@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { toResources } from "../../../../../src/runtime/qemu/process/access.ts";
 import { MICROVM } from "../../../../../src/runtime/qemu/machines/microvm.ts";
 import { offlineParameters } from "../../../../../src/runtime/qemu/memory/offline-memory.ts";
-import { findTemplateClass } from "../../../../../src/runtime/vm/starts/base-snapshots.ts";
+import { findTemplateClass } from "../../../../../src/runtime/vm/starts/size-classes.ts";
 import {
   toCgroupName,
   toCgroupSettings,

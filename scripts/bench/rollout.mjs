@@ -1,0 +1,32 @@
+// Measures what a template and a snapshot cost, beside release 0.5.0.
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { prepareRelease } from "./release.mjs";
+import { measureNodes } from "./rollout/nodes.mjs";
+import { measureSandboxes } from "./rollout/sandboxes.mjs";
+import { prepareVersions } from "./rollout/services.mjs";
+
+/** @param {string} groups numbers of nodes, and the word `sandboxes` */
+export async function benchRollout(groups = "1,3,8,sandboxes") {
+  const wanted = groups.split(",");
+  const unknown = wanted.find((group) => !/^([1-9]\d?|sandboxes)$/.test(group));
+  if (unknown !== undefined)
+    throw new Error(`${unknown} is neither a number of nodes nor "sandboxes"`);
+  const release = await prepareRelease("1db22f29");
+  const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
+  try {
+    const withVersion = await prepareVersions(work);
+    const rows = [];
+    for (const group of wanted) {
+      const measured =
+        group === "sandboxes"
+          ? measureSandboxes(work, withVersion, release)
+          : measureNodes(Number(group), withVersion, release);
+      rows.push(...(await measured));
+    }
+    return rows;
+  } finally {
+    rmSync(work, { recursive: true, force: true });
+  }
+}
