@@ -55,13 +55,12 @@ async function readyUrl(child, dataDir, dispatcher) {
 }
 
 /** Calls the API. Throws errors of the daemon with their `code`. */
-async function callApi(url, dispatcher, method, path, body) {
+async function callApi(url, dispatcher, method, path, body, headers = {}) {
   const response = await fetch(`${url}${path}`, {
     method,
     dispatcher,
-    ...(body === undefined
-      ? {}
-      : { body: JSON.stringify(body), headers: { "content-type": "application/json" } }),
+    headers: { ...(body !== undefined && { "content-type": "application/json" }), ...headers },
+    body: JSON.stringify(body),
   });
   const text = await response.text();
   if (response.ok) return text === "" ? undefined : JSON.parse(text);
@@ -98,7 +97,8 @@ export async function startDaemon(
   let child = spawnDaemon(command);
   let url = await readyUrl(child, dataDir, dispatcher);
   const readyMs = performance.now() - began;
-  const call = (method, path, body) => callApi(url, dispatcher, method, path, body);
+  const call = (method, path, body, headers) =>
+    callApi(url, dispatcher, method, path, body, headers);
   return {
     get url() {
       return url;

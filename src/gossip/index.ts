@@ -28,5 +28,5 @@ export type {
   Swarm,
   Transport,
 } from "./ports/ports.ts";
-export { Deflater, inflateChunk, type Compressor } from "./channels/compression.ts";
+export { Deflater, inflateChunk, zstdCompressor, type Compressor } from "./channels/compression.ts";
 export type { RecordComparison } from "./members/known-records.ts";

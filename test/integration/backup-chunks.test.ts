@@ -22,6 +22,7 @@ import {
   writeBundle,
 } from "../../src/daemon/control/bundles/write.ts";
 import { CHUNK_SIZE_BYTES, chunkHash, createEmptyManifest } from "../../src/domain/index.ts";
+import { FileContentStore } from "../../src/storage/index.ts";
 import { HEADER, splitPieces, wantsAll } from "../support/backup.ts";
 import { aManifest, fakeSignature } from "../support/bundle.ts";
 import {
@@ -34,7 +35,7 @@ import {
   publishWhole,
   readArtifact,
 } from "../support/packs.ts";
-import { createManifest, createSidecar, templateValue } from "../support/storage.ts";
+import { createManifest, createSidecar, recordedLog, templateValue } from "../support/storage.ts";
 
 const BASE = Array.from({ length: 35 }, (_, n) => n + 1);
 const PARENT = numberedChunks([...BASE, 0, 1]);
@@ -83,6 +84,8 @@ async function openNode(form: string) {
   const reserved = { bytes: 0 };
   const files = new StagedFiles({
     store,
+    content: new FileContentStore(dir, recordedLog()),
+    checkpointFiles: { link: async () => false, verify: async () => false },
     random: { uuid: randomUUID, bytes: (count) => new Uint8Array(count) },
     folders: { link, remove: (path) => rm(path, { force: true }) },
     space: {

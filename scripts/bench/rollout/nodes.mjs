@@ -7,7 +7,7 @@ import { makeNetwork } from "../namespaces.mjs";
 import { time } from "../sandbox-measures.mjs";
 import { median, printRow } from "../table.mjs";
 import { untilPoolIsIdle } from "../warm-pool.mjs";
-import { MIB, createTemplate, measureDisk, untilResponding } from "./services.mjs";
+import { COMMAND, MIB, createTemplate, measureDisk, untilResponding } from "./services.mjs";
 
 const FURTHER_IMAGES = 3;
 /** Lets the nodes remove what a job or a deleted sandbox has left. */
@@ -51,7 +51,12 @@ async function timeRun(daemons, image) {
     const found = await daemon.call("POST", "/v1/images/template", { image });
     if (found.job_id !== undefined) await daemon.finish(found);
     const { template_id } = found;
-    const sandbox = await daemon.call("POST", "/v1/sandboxes", { template_id, main: {} });
+    const sandbox = await daemon.call("POST", "/v1/sandboxes", {
+      template_id,
+      idle: true,
+      main: { command: COMMAND },
+    });
+    await daemon.call("POST", `/v1/sandboxes/${sandbox.sandbox_id}/start`, {});
     await untilResponding(daemon, sandbox);
   });
   await daemon.deleteSandboxes();

@@ -10,6 +10,7 @@ import { until } from "../local-cluster.mjs";
 
 export const MIB = 1_048_576;
 const PORT = 8080;
+export const COMMAND = ["python3", "-m", "http.server", `${PORT}`];
 /** Has JSON, which the API's client can read. */
 const PAGE = "version.json";
 
@@ -17,7 +18,7 @@ const PAGE = "version.json";
 export async function prepareVersions(work) {
   const blob = readFileSync(findLayer(join((await debianImages()).dir, "v1")));
   const debian = { blob, tar: gunzipSync(blob) };
-  const config = { Cmd: ["python3", "-m", "http.server", `${PORT}`], WorkingDir: "/srv" };
+  const config = { Cmd: COMMAND, WorkingDir: "/srv" };
   let count = 0;
   return async (use) => {
     const dir = join(work, `version-${++count}`);
@@ -46,10 +47,11 @@ export async function createTemplate(daemon, image) {
   return daemon.finish(job);
 }
 
-export const untilResponding = (daemon, { sandbox_id }) =>
-  until("the service", () =>
-    daemon.call("GET", `/v1/sandboxes/${sandbox_id}/ports/${PORT}/${PAGE}`).catch(() => undefined),
-  );
+export function untilResponding(daemon, { sandbox_id }) {
+  const gateway = { "x-sandbox-id": sandbox_id, "x-sandbox-port": `${PORT}` };
+  const ask = () => daemon.call("GET", `/${PAGE}`, undefined, gateway).catch(() => undefined);
+  return until("the service", ask);
+}
 
 /** Counts a file with several links once. Warm VMs come and go, and are left out. */
 export function measureDisk({ dataDir }) {

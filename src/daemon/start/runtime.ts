@@ -21,7 +21,7 @@ import { GuestLeases } from "../control/leases/guest-leases.ts";
 import type { SandboxStarts } from "../control/lifecycle/starts.ts";
 import { CleanupPlans } from "../control/volumes/cleanup-plans.ts";
 import { readDescriptorLimit, usableCores } from "../../system/processes/own-limits.ts";
-import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
+import { zlibCompressor, zstdCompressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory, usableMemory } from "../host/effects/memory.ts";
 import { ThreadBrake } from "../host/memory-brake/thread-brake.ts";
@@ -58,6 +58,7 @@ import { holdStored } from "../control/replicas/stored-artifacts.ts";
 import { SharedBases } from "../control/replicas/shared-bases.ts";
 import { SharedBoots } from "../control/replicas/shared-boot.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
+import type { Compressors } from "../control/transfer/deps.ts";
 import { listRootfsPackages } from "../../images/rootfs-packages.ts";
 import { createTransfers, type Transfers } from "./transfers.ts";
 
@@ -78,7 +79,7 @@ interface DriverDeps {
   readonly forwarder?: PacketForwarder;
   readonly checkpointFiles: CheckpointFiles;
   /** Absent where checkpoints travel uncompressed. */
-  readonly compress?: Compressor;
+  readonly compress?: Compressors;
   /** Bytes of memory that new processes can use. Absent when there is enough. */
   readonly availableMemory?: () => Promise<number>;
   readonly memoryBrake?: MemoryBrake | undefined;
@@ -225,7 +226,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
     availableMemory,
     memoryBrake,
     checkpointFiles,
-    compress: zlibCompressor,
+    compress: { zlib: zlibCompressor, zstd: zstdCompressor },
   });
 }
 

@@ -1,10 +1,9 @@
 /** The part of the composition root that stores, sends and receives the files of saved guests. */
 import type { CheckpointFiles, RuntimeDriver } from "../../domain/index.ts";
-import type { Compressor } from "../../gossip/index.ts";
 import { ContentCollector } from "../control/content/collector.ts";
 import { SnapshotLayers, type SnapshotLayerDeps } from "../control/replicas/snapshot-layers.ts";
 import { ContentSources } from "../control/transfer/content-sources.ts";
-import type { TransferDeps } from "../control/transfer/deps.ts";
+import type { Compressors, TransferDeps } from "../control/transfer/deps.ts";
 import { Receiver } from "../control/transfer/receiver.ts";
 import type { State } from "./state.ts";
 
@@ -21,7 +20,7 @@ export function createTransfers(
     driver,
     checkpointFiles: files,
     compress,
-  }: { driver: RuntimeDriver; checkpointFiles: CheckpointFiles; compress?: Compressor },
+  }: { driver: RuntimeDriver; checkpointFiles: CheckpointFiles; compress?: Compressors },
   findReplica: SnapshotLayerDeps["findReplica"],
 ): Transfers {
   const { clock, nodeId, queues, catalog, records, store } = state;

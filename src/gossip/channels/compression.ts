@@ -1,5 +1,5 @@
 /** Compresses chunks for the wire, off the event loop, where that saves at least a tenth. */
-import { constants, deflateRaw, inflateRaw } from "node:zlib";
+import { constants, deflateRaw, inflateRaw, zstdCompress, zstdDecompress } from "node:zlib";
 import { promisify } from "node:util";
 
 /** Passed in, because the simulator cannot wait for real threads. */
@@ -29,6 +29,24 @@ export const zlibCompressor: Compressor = {
   },
   inflate: (bytes, maxBytes) =>
     inflate(bytes, { maxOutputLength: maxBytes, chunkSize: maxBytes + 64 }),
+};
+
+const [toZstd, fromZstd] = [promisify(zstdCompress), promisify(zstdDecompress)];
+
+/** Takes a third of zlib's time for a guest's memory, and gives smaller results. */
+export const zstdCompressor: Compressor = {
+  deflate: (bytes) =>
+    toZstd(bytes, {
+      params: { [constants.ZSTD_c_compressionLevel]: 1 },
+      chunkSize: (bytes.length >> 1) + 64,
+    }),
+  inflate: (bytes, maxBytes) =>
+    fromZstd(bytes, {
+      maxOutputLength: maxBytes,
+      chunkSize: maxBytes + 64,
+      // A sender could otherwise demand a window of 128 MiB.
+      params: { [constants.ZSTD_d_windowLogMax]: 21 },
+    }),
 };
 
 /** @returns undefined when the bytes are invalid or inflate to more than `maxBytes` */

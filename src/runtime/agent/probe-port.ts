@@ -1,6 +1,6 @@
 /** Probes a guest's port from inside, where an open port differs from a closed one. */
 import { withTimeLimit } from "../../domain/index.ts";
-import { OPEN_PORT_MS, type ProbeResult, type Probe } from "./readiness.ts";
+import { CLOSED_PORT, OPEN_PORT_MS, type ProbeResult, type Probe } from "./readiness.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { LOCAL_ADDRESSES } from "./port-connection.ts";
@@ -45,7 +45,7 @@ export const probeGuestPort =
           const found = await probeOnce(connection, port, address, onOpen);
           if (found !== undefined) return found;
         }
-        return { isReady: false, said: "nothing listens there" };
+        return CLOSED_PORT;
       } catch {
         return { isReady: false, said: "no connection to the guest" };
       }

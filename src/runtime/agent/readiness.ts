@@ -18,6 +18,9 @@ const PROBE_TIMEOUT_MS = 5_000;
 /** A server that has accepted a connection may still need this long for its first response. */
 export const OPEN_PORT_MS = 2_000;
 
+/** While no server responds, probes cost the guest little, and a long period only delays it. */
+const SILENT_PERIOD_MS = 100;
+
 export interface ProbeTarget {
   readonly host: string;
   readonly port: number;
@@ -27,12 +30,19 @@ export interface ProbeResult {
   readonly isReady: boolean;
   /** Describes the response for users: "status 404". */
   readonly said: string;
+  /** No server has responded. */
+  readonly isSilent?: true;
 }
 
 /** Probes once. @throws only the signal's reason */
 export type Probe = (limit: TimeLimit) => Promise<ProbeResult>;
 
-const NO_HTTP_RESPONSE: ProbeResult = { isReady: false, said: "no HTTP response" };
+const NO_HTTP_RESPONSE: ProbeResult = { isReady: false, said: "no HTTP response", isSilent: true };
+export const CLOSED_PORT: ProbeResult = {
+  isReady: false,
+  said: "nothing listens there",
+  isSilent: true,
+};
 
 /** Requests the probe's path. A status from 200 to 399 is a success. */
 export function probeHttp({ host, port }: ProbeTarget, path: string): Probe {
@@ -60,14 +70,15 @@ export const probePort =
     const socket = connect({ host, port });
     const connecting = new Promise<ProbeResult>((resolve) => {
       socket.once("connect", () => resolve({ isReady: true, said: "an open port" }));
-      socket.once("error", () => resolve({ isReady: false, said: "nothing listens there" }));
+      socket.once("error", () => resolve(CLOSED_PORT));
     });
     const result = await withTimeLimit(connecting, limit).finally(() => socket.destroy());
     return result ?? { isReady: false, said: "no connection" };
   };
 
 /**
- * Probes every `periodMs` until `successThreshold` responses in a row are good.
+ * Probes every `periodMs` until `successThreshold` responses in a row are good. A silent guest is
+ * also probed in between, which does not count towards `failureThreshold`.
  * @throws AppError guest_probe_failed after `timeoutMs`, or after `failureThreshold` failures in a
  *   row
  */
@@ -80,19 +91,22 @@ export async function awaitReady(
   const until = clock.monotonic() + probe.timeoutMs;
   let good = 0;
   let bad = 0;
-  for (;;) {
+  for (let dueAt = -Infinity; ;) {
     signal.throwIfAborted();
-    const left = Math.max(1, until - clock.monotonic());
-    const ms = Math.ceil(Math.min(PROBE_TIMEOUT_MS, left));
-    const { isReady, said: output } = await check({ clock, ms, signal });
+    const began = clock.monotonic();
+    const ms = Math.ceil(Math.min(PROBE_TIMEOUT_MS, Math.max(1, until - began)));
+    const { isReady, said, isSilent = false } = await check({ clock, ms, signal });
+    signal.throwIfAborted();
     good = isReady ? good + 1 : 0;
-    bad = isReady ? 0 : bad + 1;
-    signal.throwIfAborted();
+    if (!isSilent || began >= dueAt) {
+      bad = isReady ? 0 : bad + 1;
+      dueAt = clock.monotonic() + probe.periodMs;
+    }
     if (good >= probe.successThreshold) return;
-    const isLate = clock.monotonic() + probe.periodMs > until;
-    if (bad >= probe.failureThreshold || isLate)
-      throw probeFailed(probe, { bad, isLate, said: output });
-    await clock.sleep(probe.periodMs, { signal });
+    const pauseMs = Math.min(probe.periodMs, isSilent ? SILENT_PERIOD_MS : Infinity);
+    const isLate = clock.monotonic() + pauseMs > until;
+    if (bad >= probe.failureThreshold || isLate) throw probeFailed(probe, { bad, isLate, said });
+    await clock.sleep(pauseMs, { signal });
   }
 }
 

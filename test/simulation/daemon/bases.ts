@@ -1,5 +1,5 @@
 /**
- * The scenario `bases`: the requests and faults of `operations` on nodes that share the base memory
+ * The scenario `bases`: the requests and faults of `operations` on nodes that share the saved memory
  * of their templates. In some seeds one node has other versions, and must boot by itself.
  */
 import type { Scenario } from "../simulation.ts";
@@ -19,12 +19,6 @@ export const bases: Scenario = {
     for (const [dir, snapshot] of entry.kind === "replica" ? (machine?.dirs ?? []) : []) {
       const guest = snapshot?.versions.guest_image_version ?? machine?.guest;
       if (guest !== machine?.guest) sim.fail(`${at} has ${dir} with another node's versions`);
-    }
-  },
-  async end(sim) {
-    await operations.end?.(sim);
-    for (const { artifact_id, base_of, status } of getDrawn(sim).truth.artifacts()) {
-      if (base_of !== undefined) sim.fail(`${artifact_id} stays ${status}, and nobody awaits it`);
     }
   },
 };

@@ -29,6 +29,7 @@ import { simChunks } from "./chunks.ts";
 import { simDriver } from "./driver.ts";
 import { simBuilder, simSource, simSteps, type BuildUnderWay } from "./images.ts";
 import { COPIES, Machine, type MachineEvents, type Trouble } from "./machine.ts";
+import { simContent, simLayers } from "./layers.ts";
 import { simMoves } from "./move-files.ts";
 import { SimStore } from "./store.ts";
 import { createImages } from "../../../src/daemon/start/images.ts";
@@ -126,7 +127,12 @@ export class DaemonNode extends SimNode {
       move: true,
       runsGuests: machine.runsGuests,
     };
-    const movable = { ...plain, capabilities, moves };
+    const movable = {
+      ...plain,
+      capabilities,
+      moves,
+      ...(machine.runsGuests && { layers: simLayers(machine) }),
+    };
     const driver = {
       driver: machine.hasAgents ? withAgents(machine, movable) : movable,
       forwarder: machine.hasAgents ? simForwarder : undefined,
@@ -215,8 +221,8 @@ export class DaemonNode extends SimNode {
       chunks: simChunks(machine, () => this.#peers().map((one) => (one as DaemonNode).machine)),
       volumes: this.#volumes(deps, getUpperLayers),
       getUpperLayers,
-      // Stays empty, because simulated guests have no layers.
-      content: new FileContentStore("/data", deps.log),
+      // The second store stays empty.
+      content: machine.runsGuests ? simContent(machine) : new FileContentStore("/data", deps.log),
       folders: {
         async names(dir) {
           if (`${dir}/`.startsWith(COPIES)) {

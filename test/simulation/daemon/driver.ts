@@ -124,7 +124,7 @@ export function simDriver(machine: Machine, { hasVolumes = false } = {}): Runtim
     ) {
       assertRootfs(rootfsPath);
       for (const { path } of from) {
-        if (files.has(path.replace("/artifacts/", ""))) continue;
+        if (files.has(toDigest(path)) || machine.moveFiles.has(path)) continue;
         throw new AppError("snapshot_failed", `${path} is not there`);
       }
       await step(machine, [5, 50], "snapshot_failed", options);

@@ -114,7 +114,7 @@ export class Machine {
   guest = "g1";
   /** If false, every boot of a guest fails. */
   boots = true;
-  /** Only nodes that run guests share the base memory of their templates. */
+  /** Only nodes that run guests have layers, and share the saved memory of their templates. */
   runsGuests = false;
   /** Guests have an agent, and keep their disks when they end. */
   hasAgents = false;

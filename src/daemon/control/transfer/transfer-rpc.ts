@@ -1,8 +1,8 @@
 /** What all transfers share: requests for chunks, and polls for long work. */
 import { z } from "zod";
 import { AppError, digestSchema, type Clock } from "../../../domain/index.ts";
-import { Deflater, inflateChunk, type Compressor } from "../../../gossip/index.ts";
-import type { TransferDeps } from "./deps.ts";
+import { Deflater, inflateChunk } from "../../../gossip/index.ts";
+import type { Compressors, TransferDeps } from "./deps.ts";
 
 /** Most bytes of chunks or of a manifest in one response. */
 export const RESPONSE_BYTES = 1024 * 1024;
@@ -10,6 +10,9 @@ export const MIN_CHUNK_BYTES = 4_096;
 /** A poll gets its response within this time, also if the work goes on. */
 export const POLL_MS = 2_000;
 export const POLL_TIMEOUT_MS = POLL_MS + 8_000;
+
+/** The first byte of a response says how the rest is compressed. */
+const CODINGS = { none: 0, zlib: 1, zstd: 2 } as const;
 
 const count = z.number().int().nonnegative();
 
@@ -28,7 +31,7 @@ export interface Transfer {
 
 /** @param ref the fields by which a request names its checkpoint */
 export function defineChunkMethods<Ref extends z.ZodRawShape>(ref: Ref) {
-  const file = { ...ref, digest: digestSchema };
+  const file = { ...ref, digest: digestSchema, accepts_zstd: z.boolean().optional() };
   const indexes = z.array(count).max(RESPONSE_BYTES / MIN_CHUNK_BYTES);
   return {
     manifest: {
@@ -40,46 +43,57 @@ export function defineChunkMethods<Ref extends z.ZodRawShape>(ref: Ref) {
   } as const;
 }
 
-/** Creates the handlers. The first byte of a response says whether the rest is compressed. */
+interface FileRequest {
+  readonly digest: string;
+  readonly accepts_zstd?: boolean | undefined;
+}
+
+/** Creates the handlers. */
 export function serveChunks<Ref>(
   { compress, paceUpload }: Pick<TransferDeps, "compress" | "paceUpload">,
   find: (ref: Ref) => ChunkSource | Promise<ChunkSource>,
   onSent?: (ref: Ref, bytes: number) => void,
 ) {
   const respond = async (
-    ref: Ref,
+    ref: Ref & FileRequest,
     peer: string | undefined,
     read: (source: ChunkSource) => Promise<Uint8Array>,
   ) => {
-    const { bytes, deflated } = await new Deflater(compress).deflate(await read(await find(ref)));
+    const coding = ref.accepts_zstd === true ? "zstd" : "zlib";
+    const plain = await read(await find(ref));
+    const { bytes, deflated } = await new Deflater(compress?.[coding]).deflate(plain);
     if (peer !== undefined) await paceUpload(peer, bytes.length);
     onSent?.(ref, 1 + bytes.length);
-    return Buffer.concat([Uint8Array.of(Number(deflated)), bytes]);
+    return Buffer.concat([Uint8Array.of(CODINGS[deflated ? coding : "none"]), bytes]);
   };
   return {
-    manifest: (request: Ref & { digest: string; offset: number }, peer?: string) =>
+    manifest: (request: Ref & FileRequest & { offset: number }, peer?: string) =>
       respond(request, peer, (source) => source.manifest(request.digest, request.offset)),
-    chunks: (request: Ref & { digest: string; indexes: number[] }, peer?: string) =>
+    chunks: (request: Ref & FileRequest & { indexes: number[] }, peer?: string) =>
       respond(request, peer, (source) => source.chunks(request.digest, request.indexes)),
   };
 }
 
-type ChunkRequest = { digest: string } & ({ offset: number } | { indexes: readonly number[] });
+type ChunkRequest = FileRequest & ({ offset: number } | { indexes: readonly number[] });
 
 /** Reads from another node's `serveChunks`. */
 export function toRemoteSource(
-  compress: Compressor | undefined,
+  compress: Compressors | undefined,
   call: (method: keyof ChunkSource, request: ChunkRequest) => Promise<Uint8Array>,
 ): ChunkSource {
   const unpack = async (packed: Uint8Array): Promise<Uint8Array> => {
     const body = packed.subarray(1);
-    const plain = packed[0] === 0 ? body : await inflateChunk(compress, body, RESPONSE_BYTES);
+    if (packed[0] === CODINGS.none) return body;
+    const compressor = compress?.[packed[0] === CODINGS.zstd ? "zstd" : "zlib"];
+    const plain = await inflateChunk(compressor, body, RESPONSE_BYTES);
     if (plain === undefined) throw new AppError("wire_invalid", "chunks cannot be decompressed");
     return plain;
   };
   return {
-    manifest: (digest, offset) => call("manifest", { digest, offset }).then(unpack),
-    chunks: (digest, indexes) => call("chunks", { digest, indexes }).then(unpack),
+    manifest: (digest, offset) =>
+      call("manifest", { digest, offset, accepts_zstd: true }).then(unpack),
+    chunks: (digest, indexes) =>
+      call("chunks", { digest, indexes, accepts_zstd: true }).then(unpack),
   };
 }
 

@@ -19,6 +19,8 @@ import { readMaps, type FileMapping } from "../process/process-maps.ts";
 /** Flags in the upper half of a page's entry: in memory, on swap, in a file or shared. */
 const ENTRY = { present: 0x8000_0000, swapped: 0x4000_0000, file: 0x2000_0000 } as const;
 const ENTRY_BYTES = 8;
+/** Most of a machine's memory is offline or untouched, and is skipped in blocks of this size. */
+const BLOCK_PAGES = 2_048;
 
 export interface GuestMemory {
   /** Where it begins in QEMU's process. */
@@ -32,6 +34,8 @@ export class WrittenPages {
   readonly address: number;
   readonly memoryPages: number;
   readonly #pagemap: FileHandle;
+  /** Serves every call of `list`, because new memory would lengthen the guest's suspension. */
+  #entries: Buffer | undefined;
 
   private constructor({ address, bytes }: GuestMemory, pagemap: FileHandle) {
     this.address = address;
@@ -45,21 +49,14 @@ export class WrittenPages {
     return new WrittenPages(found, await open(`/proc/${pid}/pagemap`, "r"));
   }
 
-  /** Lists the pages written until now, in their order. */
+  /** Lists the pages written until now, in their order. Calls must not overlap. */
   async list(): Promise<PageRun[]> {
-    const entries = new Uint32Array(this.memoryPages * 2);
+    const entries = (this.#entries ??= Buffer.allocUnsafeSlow(this.memoryPages * ENTRY_BYTES));
     const at = (this.address / PAGE_BYTES) * ENTRY_BYTES;
-    const { bytesRead } = await this.#pagemap.read(entries, 0, entries.byteLength, at);
+    const { bytesRead } = await this.#pagemap.read(entries, 0, entries.length, at);
     // The file of a process that has ended is empty, as if no page had been written.
-    if (bytesRead !== entries.byteLength) throw new Error("the guest's pages could not be listed");
-    const runs: { readonly page: number; count: number }[] = [];
-    for (let page = 0; page < this.memoryPages; page++) {
-      if (!isWritten(entries[page * 2 + 1] ?? 0)) continue;
-      const last = runs.at(-1);
-      if (last !== undefined && last.page + last.count === page) last.count++;
-      else runs.push({ page, count: 1 });
-    }
-    return runs;
+    if (bytesRead !== entries.length) throw new Error("the guest's pages could not be listed");
+    return toWrittenRuns(entries);
   }
 
   close(): Promise<void> {
@@ -70,6 +67,25 @@ export class WrittenPages {
 /** A page of a file that the kernel is moving counts as swapped, which only costs a comparison. */
 const isWritten = (entry: number): boolean =>
   (entry & ENTRY.swapped) !== 0 || ((entry & ENTRY.present) !== 0 && (entry & ENTRY.file) === 0);
+
+function toWrittenRuns(entries: Buffer): PageRun[] {
+  const halves = new Uint32Array(entries.buffer);
+  const memoryPages = entries.length / ENTRY_BYTES;
+  const runs: { readonly page: number; count: number }[] = [];
+  for (let first = 0; first < memoryPages; first += BLOCK_PAGES) {
+    const end = Math.min(memoryPages, first + BLOCK_PAGES);
+    const block = entries.subarray(first * ENTRY_BYTES, end * ENTRY_BYTES);
+    const isUniform = block.subarray(ENTRY_BYTES).equals(block.subarray(0, -ENTRY_BYTES));
+    if (isUniform && !isWritten(halves[first * 2 + 1] ?? 0)) continue;
+    for (let page = first; page < end; page++) {
+      if (!isWritten(halves[page * 2 + 1] ?? 0)) continue;
+      const last = runs.at(-1);
+      if (last !== undefined && last.page + last.count === page) last.count++;
+      else runs.push({ page, count: 1 });
+    }
+  }
+  return runs;
+}
 
 /** @throws Error when the process does not map that memory as a whole */
 export async function findGuestMemory(pid: number, memory: SavedMemory): Promise<GuestMemory> {

@@ -19,7 +19,7 @@ import { snapshotDisk } from "../folders/vm-folder.ts";
 import { toGuestLimit } from "../guest-limit.ts";
 import { ProgramHold } from "../guests/program-hold.ts";
 import type { OwnVm } from "../hypervisor.ts";
-import { awaitIdle } from "../supervision/idle.ts";
+import { QUIET_MS, awaitIdle } from "../supervision/idle.ts";
 import {
   awaitProbe,
   followGuest,
@@ -89,7 +89,8 @@ export async function saveReadyGuest(
     );
     const ready = clock.monotonic();
     start.onStep(`ready after ${Math.round(ready - began)} ms; taking the snapshot`);
-    await awaitIdle(vm.process.id.pid, clock, following.signal);
+    const quietMs = QUIET_MS[guest.probe === undefined ? "unprobed" : "probed"];
+    await awaitIdle(vm.process.id.pid, clock, following.signal, quietMs);
     leave();
     const idle = clock.monotonic();
     // The guest of a base snapshot has no programs.

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { awaitReady, type Probe } from "../../../../src/runtime/agent/readiness.ts";
+import { CLOSED_PORT, awaitReady, type Probe } from "../../../../src/runtime/agent/readiness.ts";
 import type { GuestProbe } from "../../../../src/domain/index.ts";
 import { fakeClock } from "../../../support/source-ports.ts";
 
@@ -13,13 +13,14 @@ const probe: GuestProbe = {
 };
 
 /** Answers from a list, repeating the last answer for ever. Each question takes `costMs`. */
-function run(change: Partial<GuestProbe>, answers: boolean[], costMs = 0) {
+function run(change: Partial<GuestProbe>, answers: (boolean | "closed")[], costMs = 0) {
   const clock = fakeClock();
   const abort = new AbortController();
   let asked = 0;
   const ask: Probe = async () => {
     clock.advance(costMs);
     const isReady = answers[Math.min(asked++, answers.length - 1)] ?? false;
+    if (isReady === "closed") return CLOSED_PORT;
     return { isReady, said: isReady ? "status 200" : "status 404" };
   };
   const done = awaitReady({ ...probe, ...change }, ask, { clock, signal: abort.signal });
@@ -32,6 +33,19 @@ describe("a guest's readiness", () => {
     await done;
     expect(asked()).toBe(3);
     expect(clock.sleeps).toEqual([500, 500]);
+  });
+
+  test("is noticed within a tenth of a second while the port is closed", async () => {
+    const { done, clock } = run({}, ["closed", "closed", false, true]);
+    await done;
+    expect(clock.sleeps).toEqual([100, 100, 500]);
+  });
+
+  test("gives a closed port as many whole periods as a server that responds badly", async () => {
+    const { done, clock } = run({ failureThreshold: 3 }, ["closed"]);
+    const began = clock.monotonic();
+    await expect(done).rejects.toMatchObject({ meta: { bad_answers: 3 } });
+    expect(clock.monotonic() - began).toBe(2 * probe.periodMs);
   });
 
   test("requires as many good answers in a row as the threshold says", async () => {

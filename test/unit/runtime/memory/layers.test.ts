@@ -7,13 +7,15 @@ import * as fc from "fast-check";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import { readManifest } from "../../../../src/system/bulk/file-manifest.ts";
 import { writeFullMemory } from "../../../../src/runtime/memory/full-memory.ts";
-import { writeLayer, writeLayerAfter } from "../../../../src/runtime/memory/layer-writer.ts";
+import { writeLayer } from "../../../../src/runtime/memory/layer-writer.ts";
 import { DigestCache } from "../../../../src/runtime/memory/digest-cache.ts";
 import { MemoryDigests } from "../../../../src/runtime/memory/memory-digests.ts";
+import { PreviousSave } from "../../../../src/runtime/memory/previous-save.ts";
 import {
+  MAX_PACKS,
   decodeLayer,
   encodeLayer,
-  layerFiles,
+  listMemoryContent,
   memoryFiles,
   PAGE_BYTES,
   readSavedMemory,
@@ -26,6 +28,13 @@ afterAll(() => fs.rmSync(root, { recursive: true }));
 const newFolder = () => fs.mkdtempSync(join(root, "saved-"));
 const run = (page: number, count: number): PageRun => ({ page, count });
 
+interface SaveOptions {
+  readonly to?: string;
+  readonly dropped?: Uint8Array;
+  readonly keepsPacks?: boolean;
+  readonly isOfTemplate?: boolean;
+}
+
 class Guest {
   readonly memory: Buffer;
   /** Paths that went to the thread for large files. */
@@ -33,6 +42,8 @@ class Guest {
   now = 0;
   digests = this.newDigests();
   dir = newFolder();
+  /** The folders of the snapshots that were taken while the guest ran on. */
+  readonly snapshots: string[] = [];
   #written = new Set<number>();
 
   constructor(pages: number) {
@@ -58,18 +69,60 @@ class Guest {
     return this;
   }
 
-  /** Saves the memory, and continues from the result. */
-  async save(dropped = new Uint8Array()): Promise<Required<SavedMemory>> {
+  /** Stands for the content store, which has a file as long as a folder links it. */
+  async #findStored(digest: string) {
+    const vmDirs = [join(this.dir, "previous-save")];
+    for (const dir of [...this.snapshots, ...vmDirs].filter((dir) => fs.existsSync(dir))) {
+      const files = listMemoryContent(await readSavedMemory(dir));
+      const found = files.find((file) => file.digest === digest && fs.existsSync(file.path));
+      if (found !== undefined) return found;
+    }
+    return undefined;
+  }
+
+  /** Saves the memory as `freeze` does, and runs on. */
+  async snapshot({ to = newFolder(), keepsPacks = false, ...options }: SaveOptions = {}) {
     const runs = [...this.#written].sort((a, b) => a - b).map((page) => run(page, 1));
     const read = (page: number, into: Buffer) => void this.memory.copy(into, 0, page * PAGE_BYTES);
-    const [from, to] = [await readSavedMemory(this.dir), newFolder()];
-    await writeLayer({ from, written: { runs, read }, dropped, to, digests: this.digests });
-    fs.rmSync(this.dir, { recursive: true });
-    this.dir = to;
-    this.#written.clear();
+    const { digests } = this;
+    const from = await readSavedMemory(this.dir);
+    const content = { find: (digest: string) => this.#findStored(digest), noteRelease() {} };
+    const previousSave = new PreviousSave(this.dir, { content, digests });
+    const previous = await previousSave.borrow(from);
+    const layer = await writeLayer({
+      from,
+      previous,
+      written: { runs, read },
+      to,
+      digests,
+      ...options,
+    });
+    await previousSave.replace(to, layer, keepsPacks);
+    await previousSave.release();
+    this.snapshots.push(to);
     const saved = await readSavedMemory(to);
     expect(fs.readdirSync(to).sort()).toEqual(memoryFiles(saved).sort());
-    return saved as Required<SavedMemory>;
+    return { ...(saved as Required<SavedMemory>), dir: to };
+  }
+
+  /** Saves the memory, and continues from the result. */
+  async save(options: SaveOptions = {}): Promise<Required<SavedMemory>> {
+    const saved = await this.snapshot(options);
+    fs.rmSync(this.dir, { recursive: true });
+    this.dir = this.snapshots.pop() ?? "";
+    this.#written.clear();
+    return saved;
+  }
+
+  /** Counts the pages in the files of all snapshots, and each file once. */
+  countStoredPages(): number {
+    const sizes = new Map<number, number>();
+    for (const dir of this.snapshots.filter((dir) => fs.existsSync(dir)))
+      for (const name of fs.readdirSync(dir).filter((name) => name.startsWith("memory.pack-"))) {
+        const { ino, size } = fs.statSync(join(dir, name));
+        sizes.set(ino, size / PAGE_BYTES);
+      }
+    return [...sizes.values()].reduce((sum, pages) => sum + pages, 0);
   }
 
   async isSavedIn(saved: SavedMemory): Promise<boolean> {
@@ -102,18 +155,24 @@ describe("a memory layer", () => {
         () => undefined,
       ),
     });
-    const lives = fc.array(fc.array(write, { maxLength: 4 }), { minLength: 2, maxLength: 6 });
+    const step = fc.record({
+      writes: fc.array(write, { maxLength: 4 }),
+      ending: fc.constantFrom("pause", "snapshot", "snapshot", "deleted snapshot"),
+    });
+    const lives = fc.array(step, { minLength: 2, maxLength: 12, size: "max" });
     const property = fc.property(lives, async (all) => {
       const guest = new Guest(2_000);
-      for (const writes of all) {
+      for (const { writes, ending } of all) {
         for (const { change, ...pages } of writes) guest.write(pages, change);
-        const saved = await guest.save();
+        const saved = await (ending === "pause" ? guest.save() : guest.snapshot());
         const live = saved.layer.runs.reduce((sum, { count }) => sum + count, 0);
         expect(packPages(saved).reduce((sum, pages) => sum + pages, 0)).toBeLessThanOrEqual(
           2 * live,
         );
+        expect(await guest.isSavedIn(saved)).toBe(true);
+        if (ending === "deleted snapshot")
+          fs.rmSync(guest.snapshots.pop() ?? "", { recursive: true });
       }
-      expect(await guest.isSavedIn(await readSavedMemory(guest.dir))).toBe(true);
     });
     await fc.assert(property, { numRuns: 5 });
   });
@@ -144,41 +203,88 @@ describe("a memory layer", () => {
       expect(saved.packPaths.map((path) => fs.statSync(path).ino)).toContain(ino);
     }
     const saved = await guest.write(run(100, 400)).save();
-    expect(packPages(saved)).toEqual([605]);
+    expect(packPages(saved).sort()).toEqual([205, 400]);
     expect(await guest.isSavedIn(saved)).toBe(true);
   });
 
   test("copies its base to another filesystem", async () => {
     const guest = new Guest(64);
-    const from = await guest.write(run(3, 2)).save();
+    await guest.write(run(3, 2)).save();
     const to = fs.mkdtempSync("/dev/shm/tc-layers-");
     onTestFinished(() => fs.rmSync(to, { recursive: true }));
-    await writeLayerAfter({ from, earlier: from, to, digests: guest.digests });
-    expect(await guest.isSavedIn(await readSavedMemory(to))).toBe(true);
+    expect(await guest.isSavedIn(await guest.snapshot({ to }))).toBe(true);
   });
 
   test("forgets the pages that the balloon has dropped, unless they were written again", async () => {
     const guest = new Guest(1_024);
     await guest.write(run(100, 600)).save();
-    const saved = await guest.write(run(200, 1)).save(new Uint8Array(1_024).fill(1, 101, 700));
+    const saved = await guest
+      .write(run(200, 1))
+      .save({ dropped: new Uint8Array(1_024).fill(1, 101, 700) });
     expect(saved.layer.runs).toMatchObject([run(100, 1), run(200, 1)]);
-    expect(packPages(saved)).toEqual([2]);
+    expect(packPages(saved)).toEqual([1, 1]);
   });
 
-  test("can follow an earlier layer of its guest, and then adds only what has changed", async () => {
-    const [guest, earlierDir, to] = [new Guest(256), newFolder(), newFolder()];
-    const first = await guest.write(run(10, 100)).save();
-    for (const name of memoryFiles(first))
-      fs.linkSync(join(guest.dir, name), join(earlierDir, name));
-    const from = await guest.write(run(105, 7)).save();
-    const earlier = await readSavedMemory(earlierDir);
-    const layer = await writeLayerAfter({ from, earlier, to, digests: guest.digests });
-    const added = layer.packs.filter(({ digest }) => digest !== first.layer.packs[0]?.digest);
-    expect(added).toMatchObject([{ pages: 7 }]);
-    expect(fs.readdirSync(to).sort()).toEqual(["memory.base", ...layerFiles(layer)].sort());
-    expect(await guest.isSavedIn(await readSavedMemory(to))).toBe(true);
-    const foreign = { from, earlier: await new Guest(256).save(), to, digests: guest.digests };
-    await expect(writeLayerAfter(foreign)).rejects.toThrow("different bases");
+  test("links the pack of its template, however little of it is still in use", async () => {
+    const guest = new Guest(1_024);
+    const template = await guest.write(run(100, 600)).save({ isOfTemplate: true });
+    const saved = await guest.write(run(100, 500)).save();
+    expect(saved.layer.packs).toMatchObject([{ pages: 500 }, template.layer.packs[0]]);
+    expect(saved.layer.packs.map((pack) => pack.isOfTemplate)).toEqual([undefined, true]);
+    expect(await guest.isSavedIn(saved)).toBe(true);
+  });
+});
+
+describe("a further save of a running guest", () => {
+  test("writes only the pages that have changed since the previous save", async () => {
+    const guest = new Guest(1_024);
+    await guest.write(run(10, 600)).snapshot();
+    const saved = await guest.write(run(605, 7)).snapshot();
+    expect([packPages(saved), guest.countStoredPages()]).toEqual([[600, 7], 607]);
+    expect(await guest.isSavedIn(saved)).toBe(true);
+  });
+
+  test("stores each page only a few times in 100 saves", async () => {
+    const [steps, pages] = [100, 70];
+    const guest = new Guest(100 + steps * pages);
+    for (let step = 0; step < steps; step++) {
+      const saved = await guest.write(run(100 + step * pages, pages)).snapshot();
+      expect(saved.layer.packs.length).toBeLessThanOrEqual(MAX_PACKS);
+    }
+    expect(guest.countStoredPages()).toBeLessThan(3.5 * steps * pages);
+    expect(await guest.isSavedIn(await guest.snapshot())).toBe(true);
+  });
+
+  test("copies the rest of a mostly replaced pack once, although the guest has not written it", async () => {
+    const guest = new Guest(1_024);
+    await guest.write(run(100, 600)).save();
+    await guest.write(run(100, 400)).snapshot();
+    await guest.snapshot();
+    expect(guest.countStoredPages()).toBe(600);
+  });
+
+  test("keeps no page of a deleted snapshot, and does without it", async () => {
+    const guest = new Guest(1_024);
+    const { dir, packPaths } = await guest.write(run(10, 600)).snapshot();
+    expect(fs.statSync(packPaths[0] ?? "").nlink).toBe(1);
+    fs.rmSync(dir, { recursive: true });
+    expect(await guest.isSavedIn(await guest.write(run(0, 1)).snapshot())).toBe(true);
+  });
+
+  test("shares the pages of a checkpoint whose folder is gone", async () => {
+    const guest = new Guest(1_024);
+    const { dir } = await guest.write(run(10, 600)).snapshot({ keepsPacks: true });
+    fs.rmSync(dir, { recursive: true });
+    expect(packPages(await guest.write(run(700, 3)).snapshot())).toEqual([600, 3]);
+  });
+
+  test("links no damaged pack, and ignores a damaged index", async () => {
+    const guest = new Guest(1_024);
+    const first = await guest.write(run(10, 600)).snapshot();
+    flipByte(first.packPaths[0] ?? "");
+    expect(await guest.isSavedIn(await guest.snapshot())).toBe(true);
+    flipByte(join(guest.dir, "previous-save/memory.layer"));
+    expect(await guest.isSavedIn(await guest.snapshot())).toBe(true);
   });
 });
 

@@ -212,42 +212,6 @@ describe("pruning", () => {
   });
 });
 
-describe("an artifact with a template's base memory", () => {
-  const attempt = (phase: "DISTRIBUTING" | "SNAPSHOTTING" | "READY" | "FAILED", generation = 1) =>
-    sides.b.facts.put("replica", "tpl-1", aReplica({ node_id: "b", phase, generation }));
-
-  beforeEach(async () => {
-    sides.a = createSide("a", { graceMs: HOUR_MS });
-    await template("tpl-1", { status: "READY", generation: 1, desired_nodes: ["b"] });
-    const base_of = { template_id: "tpl-1", generation: 1 };
-    await artifact("base", { base_of, gc_deadline: Number.MAX_SAFE_INTEGER });
-    await publishHolding("a", "base");
-  });
-
-  it("stays while a node has still to fetch it, although no record names it", async () => {
-    for (const change of [() => attempt("READY", 0), () => attempt("DISTRIBUTING")]) {
-      await change();
-      await sides.a.cleanup.release("base", { isUrgent: true });
-      expect(await sides.a.cleanup.evict("base")).toBe(false);
-      expect(getArtifact("base")?.status).toBe("READY");
-    }
-  });
-
-  it.each<[string, () => unknown]>([
-    ["has its replica", () => attempt("READY")],
-    ["boots by itself", () => attempt("SNAPSHOTTING")],
-    ["has failed", () => attempt("FAILED")],
-    ["is down", () => down.add("b")],
-    ["needs a later generation", () => template("tpl-1", { generation: 2, desired_nodes: ["b"] })],
-    ["has no such template any more", () => put("template", "tpl-1", null)],
-  ])("goes without a grace period when the last node %s", async (_name, change) => {
-    await change();
-    await sides.a.cleanup.release("base");
-    expect(getArtifact("base")).toBeUndefined();
-    expect(sides.a.files.size).toBe(0);
-  });
-});
-
 describe("releasing artifacts", () => {
   it("waits while files that no record mentions depend on the artifact", async () => {
     await artifact("rfs-1", GOING);

@@ -1,5 +1,14 @@
 /** When bases are booted, reused and removed. Their files are real, but no guest runs. */
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  linkSync,
+  mkdirSync,
+  renameSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -11,6 +20,10 @@ import { snapshotDisk } from "../../../../../src/runtime/vm/folders/vm-folder.ts
 import { BaseSnapshots } from "../../../../../src/runtime/vm/starts/base-snapshots.ts";
 import type { Hypervisor } from "../../../../../src/runtime/vm/hypervisor.ts";
 import { completeSnapshot } from "../../../../../src/runtime/vm/folders/snapshot-record.ts";
+import { DigestCache } from "../../../../../src/runtime/memory/digest-cache.ts";
+import { MemoryDigests } from "../../../../../src/runtime/memory/memory-digests.ts";
+import { readSavedMemory, writeIndex } from "../../../../../src/runtime/memory/saved-memory.ts";
+import { readManifest } from "../../../../../src/system/bulk/file-manifest.ts";
 import { createDisks } from "../../../../support/disks.ts";
 import { realClock, manualClock, recordedLog } from "../../../../support/storage.ts";
 import { createQueues } from "../../../../support/work.ts";
@@ -23,7 +36,13 @@ async function withBase() {
   const top = mkdtempSync(join(tmpdir(), "tc-bases-"));
   const rootfsPath = join(top, "rootfs");
   writeFileSync(rootfsPath, Buffer.alloc(4_096));
-  const host = { qemu: "7.2", guest: "1.0.0+a", agent: agentVersion(), boots: [] as string[] };
+  const host = {
+    qemu: "7.2",
+    guest: "1.0.0+a",
+    agent: agentVersion(),
+    boots: [] as string[],
+    fetches: [] as string[],
+  };
   const boot = (_config: unknown, dir: string) => {
     host.boots.push(dir.replace(/\.new$/, ""));
     return Promise.reject(new Error("no guest runs here"));
@@ -31,6 +50,7 @@ async function withBase() {
   const hypervisor = {
     format,
     layeredDisks: createDisks().disks,
+    memoryDigests: new MemoryDigests(readManifest, new DigestCache(realClock)),
     launcher: async () => ({
       accelerator: "tcg",
       boot,
@@ -57,6 +77,12 @@ async function withBase() {
     dir: join(top, "bases"),
     queues: createQueues(clock),
     closing: signal,
+    worker: {
+      fetchBase: async (name) => void host.fetches.push(name),
+      onBasesChange: () => undefined,
+      onBasesRemoved: () => undefined,
+      dropWarmVms: async () => undefined,
+    },
   });
   onTestFinished(() => bases.close().then(() => rmSync(top, { recursive: true })));
   const link = (name: string) =>
@@ -75,7 +101,10 @@ async function withBase() {
   await Promise.allSettled([link("a"), link("b")]);
   const [dir = ""] = host.boots;
   mkdirSync(dir);
-  for (const name of format.stateFiles) writeFileSync(join(dir, name), "QEVM");
+  for (const name of format.stateFiles) writeFileSync(join(dir, name), "QEVM".padEnd(4_096));
+  const full = await hypervisor.memoryDigests.describeFullMemory(await readSavedMemory(dir));
+  renameSync(join(dir, "memory"), join(dir, "memory.base"));
+  await writeIndex(dir, { ...full, packs: [], runs: [] });
   await createDiskFolder(snapshotDisk(dir).dir, { sizeBytes: 4_096, files: [] });
   const machine = { cpus: 4, memoryMib: 4_096, cpu: "max", volumeDrives: [] };
   await completeSnapshot(hypervisor, dir, { machine, diskBytes: 4_096, rootfsPath });
@@ -86,12 +115,13 @@ test("a base is booted once, and again for another QEMU or guest, or when it is 
   const { host, link, dir } = await withBase();
   await link("a");
   expect(host.boots).toEqual([dir]);
+  expect(host.fetches).toEqual([basename(dir, ".1")]);
   rmSync(join(dir, "state"));
   for (const change of [{}, { qemu: "10.0" }, { guest: "1.0.0+b" }]) {
     Object.assign(host, change);
     await expect(link("b")).rejects.toMatchObject({ code: "snapshot_failed" });
   }
-  expect([host.boots.length, new Set(host.boots).size]).toEqual([4, 3]);
+  expect([host.boots.length, new Set(host.fetches).size]).toEqual([4, 3]);
 });
 
 test("guest files of another release make no base, and the error names the remedy", async () => {
@@ -126,6 +156,26 @@ test("a base stays while a snapshot links it, and for an hour after that", async
   expect([await isKeptAfter(HOUR_MS / 2), await isKeptAfter(2 * HOUR_MS)]).toEqual([true, false]);
 });
 
+test("a base of other settings goes as soon as no image starts on it, and layers keep its memory", async () => {
+  const { host, bases, link, dir } = await withBase();
+  const image = await link("a");
+  const layer = join(dir, "../../layer");
+  linkSync(join(dir, "memory.base"), layer);
+  host.qemu = "10.0";
+  await bases.collect();
+  expect([existsSync(dir), await bases.list()]).toEqual([true, []]);
+  rmSync(image.dir, { recursive: true });
+  await bases.collect();
+  expect([existsSync(dir), existsSync(layer)]).toEqual([false, true]);
+});
+
+test("a base with damaged memory is not used", async () => {
+  const { host, link, dir } = await withBase();
+  writeFileSync(join(dir, "memory.base"), "x".repeat(4_096));
+  await expect(link("a")).rejects.toMatchObject({ code: "snapshot_failed" });
+  expect(host.boots).toHaveLength(2);
+});
+
 test.each(["state", "disk/index.json", "snapshot.json"])(
   "a base whose %s is garbage is reported and booted again",
   async (name) => {
@@ -133,7 +183,7 @@ test.each(["state", "disk/index.json", "snapshot.json"])(
     const warn = vi.spyOn(log, "warn");
     writeFileSync(join(dir, name), readFileSync(join(dir, name)).fill("x"));
     await expect(link("a")).rejects.toMatchObject({ code: "snapshot_failed" });
-    expect(host.boots).toEqual([dir, dir]);
+    expect(host.boots).toEqual([dir, dir.replace(/1$/, "2")]);
     expect(warn.mock.calls).toMatchObject([
       [expect.anything(), { problem: `the file ${basename(name)} is damaged` }],
     ]);
@@ -143,7 +193,7 @@ test.each(["state", "disk/index.json", "snapshot.json"])(
 test("a base that lacks a file stays while a snapshot links its other files", async () => {
   const { bases, link, dir } = await withBase();
   await link("a");
-  rmSync(join(dir, "memory"));
+  rmSync(join(dir, "memory.base"));
   await bases.collect();
   expect(existsSync(join(dir, "state"))).toBe(true);
 });
