@@ -229,8 +229,8 @@ describe("a memory layer", () => {
     const guest = new Guest(1_024);
     const template = await guest.write(run(100, 600)).save({ isOfTemplate: true });
     const saved = await guest.write(run(100, 500)).save();
-    expect(saved.layer.packs).toMatchObject([{ pages: 500 }, template.layer.packs[0]]);
-    expect(saved.layer.packs.map((pack) => pack.isOfTemplate)).toEqual([undefined, true]);
+    expect(saved.layer.packs).toMatchObject([template.layer.packs[0], { pages: 500 }]);
+    expect(saved.layer.packs.map((pack) => pack.isOfTemplate)).toEqual([true, undefined]);
     expect(await guest.isSavedIn(saved)).toBe(true);
   });
 });

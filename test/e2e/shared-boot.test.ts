@@ -1,4 +1,4 @@
-/** One node boots a template, and the others fetch its memory. */
+/** One node starts a template's image, and the others fetch its memory. */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
@@ -7,7 +7,7 @@ import { GuestPair } from "../support/guest-pair.ts";
 import { runShell } from "../support/guest-shell.ts";
 import { scaled } from "../support/time-scale.ts";
 
-const FIRST_LOG = "busybox dmesg | head -n 200";
+const MOUNTED_AT = "busybox stat -c %z /dev/pts/ptmx";
 const MIB = 1024 ** 2;
 let pair: GuestPair;
 let template_id: string;
@@ -18,16 +18,16 @@ beforeAll(async () => {
 });
 afterAll(() => pair.remove());
 
-/** Counts the boots that the nodes' sandboxes continue, by the times in the kernel's log. */
-async function countBoots(): Promise<number> {
-  const boots = new Set<string>();
+/** Counts the guests that the nodes' sandboxes continue, by the time of a mount in each. */
+async function countGuests(): Promise<number> {
+  const guests = new Set<string>();
   for (const node of pair.nodes) {
     const { body } = await node.request("POST", "/v1/sandboxes", { template_id, node: "self" });
     const id = String(body["sandbox_id"]);
-    boots.add(await runShell(node, id, FIRST_LOG));
+    guests.add(await runShell(node, id, MOUNTED_AT));
     await node.request("DELETE", `/v1/sandboxes/${id}`);
   }
-  return boots.size;
+  return guests.size;
 }
 
 async function expectOnlyTheImage(): Promise<void> {
@@ -46,9 +46,9 @@ async function redo(request: Row): Promise<void> {
   expect(job).toMatchObject({ status: "READY" });
 }
 
-it("boots a template once for all nodes, and removes the artifacts of its memory", async () => {
+it("starts an image once for all nodes, and makes no artifact of its memory", async () => {
   await expectOnlyTheImage();
-  expect(await countBoots()).toBe(1);
+  expect(await countGuests()).toBe(1);
 });
 
 it("sends only a layer in the first move of a sandbox", async () => {
@@ -62,11 +62,11 @@ it("sends only a layer in the first move of a sandbox", async () => {
   await node.request("DELETE", "/v1/sandboxes/box");
 });
 
-it("lets a node boot by itself in a redo of that node, and boots once in a redo of all", async () => {
+it("lets a node start the image in a redo of that node, and starts it once in a redo of all", async () => {
   await redo({ distribution_scope: [GuestPair.nodeId(1)], memory_only: true });
-  expect(await countBoots()).toBe(2);
+  expect(await countGuests()).toBe(2);
   await redo({ memory_only: true });
-  expect(await countBoots()).toBe(1);
+  expect(await countGuests()).toBe(1);
   await expectOnlyTheImage();
 });
 
@@ -80,6 +80,6 @@ it("gives the memory to a node that has lost its replica", async () => {
     return (await node.request("POST", "/v1/sandboxes", wanted)).status === 201;
   });
   await node.request("DELETE", "/v1/sandboxes/probe");
-  expect(await countBoots()).toBe(1);
+  expect(await countGuests()).toBe(1);
   await expectOnlyTheImage();
 });
