@@ -16,21 +16,14 @@ import {
   usedMib,
 } from "./setup/stored-guests.ts";
 
-const FLAGS = ["--sandbox-pool-size", "0"];
 const nodes: Record<string, TestDaemon> = {};
 let a: TestDaemon;
 
-beforeAll(async () => void (nodes["a"] = a = (await startWebDaemon(FLAGS)).daemon));
+beforeAll(async () => void (nodes["a"] = a = (await startWebDaemon()).daemon));
 afterAll(() => Promise.all(Object.values(nodes).map((node) => node.remove())));
 
 const createNode = async (id: string) =>
-  (nodes[id] = await guestDaemon([
-    "--node-id",
-    id,
-    "--p2p-listen",
-    "/ip4/127.0.0.1/tcp/0",
-    ...FLAGS,
-  ]));
+  (nodes[id] = await guestDaemon(["--node-id", id, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]));
 
 async function untilReadyOn(template: string, count: number): Promise<void> {
   const list = async () => (await a.get(`/v1/templates/${template}`))["replicas"] as Row[];
@@ -68,9 +61,10 @@ it("a commit and a move cost another node only the guest's changes", async () =>
   const commit = () => cli(a, "tpl commit work --name committed --wait");
   expect(await grownMib(b, commit)).toBeLessThan(32 + 15);
   expect(await cli(b, `run -q --rm --node b committed ${SUM}`)).toBe(sum);
-  const { body } = await a.request("POST", "/v1/sandboxes/work/move", { node: "b" });
+  await cli(a, "run -d --name mover --node a committed");
+  const { body } = await a.request("POST", "/v1/sandboxes/mover/move", { node: "b" });
   expect(body["sent_bytes"], JSON.stringify(body)).toBeLessThan(5 * 1_024 ** 2);
-  expect(await sh(b, "work", SUM)).toBe(sum);
+  expect(await sh(b, "mover", SUM)).toBe(sum);
 });
 
 it("a start repairs a damaged base from another node", async () => {

@@ -1,5 +1,7 @@
 /** Requests that must first boot a base snapshot, on a disk that has too little space for that. */
-import { afterEach, expect, test } from "vitest";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { afterEach, beforeAll, expect, test } from "vitest";
 import { DEFAULT_DRIVES } from "../../src/runtime/vm/guests/drive-count.ts";
 import { operate } from "../support/customers.ts";
 import type { Row } from "../support/daemon.ts";
@@ -17,6 +19,8 @@ const FREE_MIB = 60;
 
 // With these thresholds, only the boot's own reservation can refuse a request.
 useSmallDiskNode(["--storage-thresholds", "97,98,99"]);
+// As after an update of the host: the template still runs, but its base is out of service.
+beforeAll(() => rm(join(daemon.dataDir, "sandboxes/.bases"), { recursive: true }));
 afterEach(() => disk.free());
 
 async function expectRefusal(path: string, request: Row): Promise<void> {

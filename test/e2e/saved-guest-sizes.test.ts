@@ -7,7 +7,7 @@ import { FILL, SOON, SUM, grownMib, makeWeb, sh, usedMib } from "./setup/stored-
 
 let node: TestDaemon;
 
-beforeAll(async () => void ({ daemon: node } = await startWebDaemon(["--sandbox-pool-size", "0"])));
+beforeAll(async () => void ({ daemon: node } = await startWebDaemon()));
 afterAll(() => node.remove());
 
 it("a further template boots no kernel, and stores none", async () => {

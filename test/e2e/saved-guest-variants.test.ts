@@ -8,17 +8,16 @@ import { guestDaemon, startWebDaemon } from "../support/guest-daemon.ts";
 import { cli } from "../support/web-cluster.ts";
 import { FILL, SOON, SUM, grownMib, makeWeb, sh, usedMib } from "./setup/stored-guests.ts";
 
-const FLAGS = ["--sandbox-pool-size", "0"];
 let node: TestDaemon;
 let dir: string;
 
 beforeAll(async () => {
-  ({ daemon: node } = await startWebDaemon(FLAGS));
+  ({ daemon: node } = await startWebDaemon());
   dir = await mkdtemp(join(tmpdir(), "tc-saved-"));
 });
 afterAll(() => Promise.all([node.remove(), rm(dir, { recursive: true })]));
 
-async function startEmptyNode(flags: readonly string[] = FLAGS): Promise<TestDaemon> {
+async function startEmptyNode(flags: readonly string[] = []): Promise<TestDaemon> {
   const empty = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0", ...flags]);
   onTestFinished(() => empty.remove());
   await empty.start();
@@ -82,8 +81,19 @@ it("build steps store no kernel, and no memory of earlier steps", async () => {
   expect(await cli(node, "run -q --rm built cat /steps")).toBe("0\n1\n2\n3\n4\n");
 });
 
+it("gc removes the base of a size that no template has any more", async () => {
+  const empty = await startEmptyNode();
+  const atFirst = await usedMib(empty);
+  await makeWeb(empty, "only");
+  await cli(empty, "gc");
+  expect(await cli(empty, "run -q --rm only wget -qO- localhost:8080")).toContain("hello");
+  await cli(empty, "tpl delete only");
+  const collect = () => cli(empty, "gc --now").then(() => usedMib(empty));
+  await expect.poll(collect, SOON).toBeLessThan(atFirst + 5);
+});
+
 it("a restart with other settings leaves only the base of these settings", async () => {
-  const restarted = await startEmptyNode([]);
+  const restarted = await startEmptyNode(["--sandbox-pool-size", "auto"]);
   const listBases = async () =>
     (await restarted.names("sandboxes/.bases")).filter((name) => /\.\d+$/.test(name));
   await expect.poll(listBases, SOON).toHaveLength(1);

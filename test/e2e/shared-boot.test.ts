@@ -7,7 +7,7 @@ import { GuestPair } from "../support/guest-pair.ts";
 import { runShell } from "../support/guest-shell.ts";
 import { scaled } from "../support/time-scale.ts";
 
-const MOUNTED_AT = "busybox stat -c %z /dev/pts/ptmx";
+const MOUNTED_AT = "busybox dmesg | busybox grep -m 1 'EXT4-fs (vda): mounted'";
 const MIB = 1024 ** 2;
 let pair: GuestPair;
 let template_id: string;
@@ -18,7 +18,7 @@ beforeAll(async () => {
 });
 afterAll(() => pair.remove());
 
-/** Counts the guests that the nodes' sandboxes continue, by the time of a mount in each. */
+/** Counts the guests that the nodes' sandboxes continue, by the time at which each has mounted its image. */
 async function countGuests(): Promise<number> {
   const guests = new Set<string>();
   for (const node of pair.nodes) {

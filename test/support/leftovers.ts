@@ -92,8 +92,10 @@ export async function leftovers(daemon: TestDaemon): Promise<string[]> {
     if (!made.some((name) => toId(name) === id)) problems.push(`${String(id)} has no files`);
   const sandboxes = await daemon.items("/v1/sandboxes");
   const ids = sandboxes.map((s) => s["sandbox_id"]);
+  for (const name of await daemon.names("sandboxes/.bases"))
+    if (name.endsWith(".new")) problems.push(`the base ${name} is incomplete`);
   for (const name of await daemon.names("sandboxes")) {
-    if (!ids.includes(name)) problems.push(`sandboxes/${name} is orphaned`);
+    if (![...ids, ".bases"].includes(name)) problems.push(`sandboxes/${name} is orphaned`);
   }
   const pids = sandboxes.map((s) => s["pid"]);
   for (const pid of await processesBelow(dataDir)) {

@@ -64,7 +64,7 @@ static void put_layer(char *memory, size_t memory_bytes, int prot, int flags) {
       else if (map(memory + offset, bytes, prot, flags, fd, from) == MAP_FAILED) fail();
     }
   }
-  dropped_fd = syscall(SYS_openat, AT_FDCWD, DROPPED_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, 0640);
+  dropped_fd = syscall(SYS_openat, AT_FDCWD, DROPPED_FILE, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
 }
 
 void *mmap(void *at, size_t bytes, int prot, int flags, int fd, off_t offset) {

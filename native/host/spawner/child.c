@@ -8,7 +8,7 @@
 
 /* Steps from 0 on are descriptors. */
 enum { FORK = -1, CWD = -2, EXEC = -3 };
-enum { START_TIME_FIELD = 22, FILE_MODE = 0640 };
+enum { START_TIME_FIELD = 22, FILE_MODE = 0600 };
 struct failure { int step, error; };
 
 /* Returns the start time in /proc/self/stat, or 0 with errno. */

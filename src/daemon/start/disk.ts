@@ -81,6 +81,7 @@ export function createDisk(
     orphans,
     replicas,
     merges,
+    bases: runtime.driver.bases,
     commitDeletions,
     collector: transfers.collector,
     trimChunkCache: async () => state.chunkServices?.chunks.trimCache(),

@@ -324,6 +324,7 @@ export async function createRuntime(
       members,
       nodes,
       bases: driver.bases,
+      collector: transfers.collector,
       snapshotLayers: transfers.snapshotLayers,
     });
   const replicas: ReplicasWorker = new ReplicasWorker({

@@ -206,16 +206,26 @@ export const listMemoryContent = ({ fullPath, layer, packPaths }: SavedMemory): 
         ...layer.packs.map(({ digest }, at) => ({ path: packPaths[at] ?? "", digest })),
       ];
 
-/** Says how a file of a saved state travels best. */
-export const describeStateFile = (
+/**
+ * Says how a file of a saved state travels best. A save's pack may repeat single pages of earlier
+ * packs. A template's pack keeps the digest under which the nodes with that template store it.
+ */
+export function describeStateFile(
   { dir, memory }: { readonly dir: string; readonly memory: SavedMemory },
   name: string,
   prefix = "",
-): SandboxFile => ({
-  name: prefix + name,
-  path: join(dir, name),
-  // A guest that has booted has left a full file, which no other node is known to have.
-  isFullMemory: name === MEMORY_FILES.linkedFull,
-  ...(isMemoryPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
-  ...(listTemplatePacks(memory).includes(name) && { isOfTemplate: true }),
-});
+): SandboxFile {
+  const file = {
+    name: prefix + name,
+    path: join(dir, name),
+    // A guest that has booted has left a full file, which no other node is known to have.
+    isFullMemory: name === MEMORY_FILES.linkedFull,
+  };
+  if (!isMemoryPackName(name)) return file;
+  const isOfTemplate = listTemplatePacks(memory).includes(name);
+  return {
+    ...file,
+    series: "pack",
+    ...(isOfTemplate ? { isOfTemplate } : { chunkBytes: PAGE_BYTES }),
+  };
+}

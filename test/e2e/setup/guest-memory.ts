@@ -1,7 +1,8 @@
 /** Fills the memory of guests that have busybox, and measures what it costs their host. */
-import { readdir, readFile, stat } from "node:fs/promises";
+import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "vitest";
+import { PAGE_BYTES, decodeLayer } from "../../../src/runtime/memory/saved-memory.ts";
 import type { TestDaemon } from "../../support/daemon.ts";
 
 /** Writes pages that are not zeros, which no save would store. */
@@ -13,11 +14,13 @@ export const fill = (path: string, mib: number): string =>
 export const STOP_BALLOON = `order=/sys/module/page_reporting/parameters/page_reporting_order
   echo 20 >$order || echo 10 >$order`;
 
+/** Leaves out the template's own packs, which every save links. */
 export async function packMib(dir: string): Promise<number> {
-  const names = (await readdir(dir)).filter((name) => name.includes("memory.pack-"));
-  expect(names).not.toEqual([]);
-  const files = await Promise.all(names.map((name) => stat(join(dir, name))));
-  return files.reduce((sum, { size }) => sum + size / 1_048_576, 0);
+  const [index = ""] = (await readdir(dir)).filter((name) => name.endsWith("memory.layer"));
+  const { packs } = decodeLayer(await readFile(join(dir, index), "utf8"));
+  const own = packs.filter(({ isOfTemplate }) => isOfTemplate !== true);
+  expect(own).not.toEqual([]);
+  return own.reduce((sum, { pages }) => sum + (pages * PAGE_BYTES) / 1_048_576, 0);
 }
 
 export function watchGuest(daemon: TestDaemon, id: string) {

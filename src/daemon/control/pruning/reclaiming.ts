@@ -1,5 +1,5 @@
 /** Decides in which order this node frees space: on a shortage, for `gc`, and for pruning. */
-import type { ChunkStore, ReclaimableSpace } from "../../../domain/index.ts";
+import type { ChunkStore, DriverBases, ReclaimableSpace } from "../../../domain/index.ts";
 import type { Cleanup } from "../artifacts/cleanup.ts";
 import type { Evictions } from "../artifacts/eviction.ts";
 import { dropSpareCopies, type SpareCopyDeps } from "../artifacts/spare-copies.ts";
@@ -23,6 +23,7 @@ export interface ReclaimDeps
   readonly collector: Pick<ContentCollector, "collect">;
   readonly replicas: Pick<ReplicasWorker, "dropIdle">;
   readonly chunks: Pick<ChunkStore, "reclaim">;
+  readonly bases: Pick<DriverBases, "collect"> | undefined;
   /** Undefined if the driver has no layers. */
   readonly merges: Pick<Merges, "freeAll"> | undefined;
   readonly trimChunkCache: () => Promise<unknown>;
@@ -65,6 +66,7 @@ async function sweepAll(deps: ReclaimDeps) {
   await dropReleased(deps);
   await trimBuildCache(deps);
   await dropSpareCopies(deps);
+  await deps.bases?.collect({ isUrgent: true });
   await deps.collector.collect({ isUrgent: true });
   await deps.trimChunkCache();
   // The collector's own queue reports a failure.

@@ -18,6 +18,7 @@ import {
   type PreferredBase,
 } from "../../../domain/index.ts";
 import { RETRY, type WorkQueue } from "../../../system/work/work-queue.ts";
+import type { ContentCollector } from "../content/collector.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
@@ -27,6 +28,7 @@ export interface SharedBaseDeps extends NodeDeps<
   "log" | "queues" | "catalog" | "content" | "transport" | "members" | "nodes"
 > {
   readonly bases: DriverBases;
+  readonly collector: Pick<ContentCollector, "collect">;
   readonly snapshotLayers: Pick<SnapshotLayers, "offerFiles" | "fetchFiles">;
 }
 
@@ -157,6 +159,8 @@ export class SharedBases {
   }
 
   async #renew(name: string): Promise<void> {
+    // The store may still have the memory of a base that this node has just removed.
+    if (!this.#own.some((base) => base.name === name)) await this.#deps.collector.collect();
     const wanted = this.#listWanted().find((base) => base.name === name);
     if (wanted !== undefined) await this.#fetch(wanted);
   }

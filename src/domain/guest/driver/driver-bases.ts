@@ -27,8 +27,11 @@ export interface DriverBases {
       readonly files: readonly Pick<SandboxFile, "name" | "path">[];
     },
   ): Promise<boolean>;
-  /** Removes the bases that nothing needs. */
-  collect(): Promise<void>;
+  /**
+   * Removes the bases that nothing needs.
+   * @param options.isUrgent also those that are only kept for later images
+   */
+  collect(options?: { readonly isUrgent?: boolean }): Promise<void>;
   /** Sets the listener for changes of the result of `list`. */
   onChange(listener: () => void): void;
   /** Sets the function that may `adopt` a base which the driver would otherwise boot. */

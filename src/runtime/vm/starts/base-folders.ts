@@ -3,7 +3,7 @@
  * nodes that can share the base. Each folder adds a number to that name, because a base never
  * changes: a replacement gets the next number, and the highest number is in service.
  */
-import { chmod, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { rm, stat, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { isNoFile, type Clock, type ContentStore } from "../../../domain/index.ts";
 import { makeFolders } from "../../../system/durable.ts";
@@ -20,6 +20,8 @@ export const UNUSED_MS = 60 * 60_000;
 const PLACEHOLDER = { name: "placeholder", bytes: 4_096 } as const;
 /** Marks a base on which an image has started. */
 const USED_MARK = "used";
+/** Has the time at which a sandbox without a link to the base was last found to need it. */
+const NEEDED_MARK = "needed";
 const FOLDER = /^(cpus[\w-]+-([0-9a-f]{16}))\.(\d+)$/;
 
 export interface BaseFolder {
@@ -102,18 +104,16 @@ export class BaseFolders {
       () => false,
     );
 
-  /** Sets the time that `removeUnused` reads, and not the time by which digests are cached. */
-  async touch(dir: string): Promise<void> {
-    const path = join(dir, MEMORY_FILES.linkedFull);
-    await chmod(path, (await stat(path)).mode);
-  }
+  markNeeded = (dir: string): Promise<void> =>
+    writeFile(join(dir, NEEDED_MARK), "", { mode: 0o600 });
 
   /**
    * Removes the bases that nothing needs. Layers have their own links to a base's memory, so a base
    * that is out of service stays only for the images that still start on it, and link its devices.
    * @param kinds those that this host boots now; undefined if they are unknown
+   * @param options.isUrgent keeps no base for later images
    */
-  async removeUnused(kinds: readonly string[] | undefined) {
+  async removeUnused(kinds: readonly string[] | undefined, { isUrgent }: { isUrgent: boolean }) {
     const { format, content, clock } = this.#deps;
     const inService = (await this.listInService()).filter(
       ({ kind }) => kinds?.includes(kind) ?? true,
@@ -123,12 +123,16 @@ export class BaseFolders {
     for (const name of await foldersIn(this.#dir)) {
       const dir = join(this.#dir, name);
       const isInService = inService.some((folder) => folder.dir === dir);
-      const uses = [...devices, ...(isInService ? [MEMORY_FILES.linkedFull] : [])].map((file) =>
+      const files = [...devices, ...(isInService ? [MEMORY_FILES.linkedFull, NEEDED_MARK] : [])];
+      const uses = files.map((file) =>
         stat(join(dir, file)).then(
-          (found) =>
-            content.countUses(found) > 1 ||
+          (found) => {
             // A new link, and the removal of a link, both set this time.
-            (isInService && Math.abs(clock.now() - found.ctimeMs) < UNUSED_MS),
+            const isRecent = isInService && Math.abs(clock.now() - found.ctimeMs) < UNUSED_MS;
+            return (
+              content.countUses(found) > 1 || (isRecent && (!isUrgent || file === NEEDED_MARK))
+            );
+          },
           (error: unknown) => !isNoFile(error),
         ),
       );

@@ -85,15 +85,12 @@ export class BaseSnapshots {
 
   constructor(deps: BaseDeps) {
     const { dir, hypervisor, clock, queues } = (this.#deps = deps);
-    const { content, locks } = hypervisor.layeredDisks.deps;
+    const { content } = hypervisor.layeredDisks.deps;
     this.#folders = new BaseFolders(dir, { format: hypervisor.format, content, clock });
     this.#collection = queues.start({
       name: "unused-bases",
       retry: RETRY.rebuild,
-      run: async () => {
-        const kinds = await this.#listKinds();
-        await locks.run(dir, () => this.#removeUnused(kinds));
-      },
+      run: () => this.#removeUnused({ isUrgent: false }),
     });
   }
 
@@ -165,11 +162,13 @@ export class BaseSnapshots {
     });
   }
 
-  /** Provides a base, and keeps it as if it was just used. @throws AppError as `with` */
+  /** Provides a base, and keeps it for an hour although nothing links it. @throws AppError as `with` */
   keep(sizeClass: SizeClass, architecture: string, options: BaseOptions): Promise<void> {
     return this.#use(async () => {
       const current = await this.#current(architecture);
-      await this.#folders.touch((await this.#provideWithSpace(sizeClass, current, options)).dir);
+      await this.#folders.markNeeded(
+        (await this.#provideWithSpace(sizeClass, current, options)).dir,
+      );
     });
   }
 
@@ -202,8 +201,9 @@ export class BaseSnapshots {
     return true;
   };
 
-  /** Removes the bases that nothing needs. Never rejects. */
-  collect: DriverBases["collect"] = () => this.#collection.runNow();
+  /** Removes the bases that nothing needs. Rejects only if that is urgent. */
+  collect: DriverBases["collect"] = ({ isUrgent = false } = {}) =>
+    isUrgent ? this.#removeUnused({ isUrgent }) : this.#collection.runNow();
 
   /** Call this when something has ended that may have been the last user of a base. */
   collectSoon = (): void => this.#collection.addAfter(COLLECT_MS);
@@ -331,15 +331,18 @@ export class BaseSnapshots {
     return booted;
   }
 
-  async #removeUnused(kinds: readonly string[] | undefined): Promise<void> {
+  async #removeUnused(options: { readonly isUrgent: boolean }): Promise<void> {
     const { dir, hypervisor, worker } = this.#deps;
     const { content, locks } = hypervisor.layeredDisks.deps;
-    if (await locks.isUsed(dir)) return this.collectSoon();
-    const { kept, removed } = await this.#folders.removeUnused(kinds);
-    if (kept > 0) this.#collection.addAfter(UNUSED_MS);
-    if (removed === 0) return;
-    content.noteRelease();
-    worker.onBasesRemoved();
+    const kinds = await this.#listKinds();
+    await locks.run(dir, async () => {
+      if (await locks.isUsed(dir)) return this.collectSoon();
+      const { kept, removed } = await this.#folders.removeUnused(kinds, options);
+      if (kept > 0) this.#collection.addAfter(UNUSED_MS);
+      if (removed === 0) return;
+      content.noteRelease();
+      worker.onBasesRemoved();
+    });
   }
 
   /** Call this when `closing` is aborted. */

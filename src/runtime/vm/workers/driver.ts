@@ -205,8 +205,8 @@ function routeBases(pool: WorkerPool): DriverBases {
     list: async () =>
       (await pool.hasBases()) ? pool.useAny(({ driver }) => driver.bases.list()) : [],
     adopt: (base) => pool.useAny(({ driver }) => driver.bases.adopt(base)),
-    async collect() {
-      if (await pool.hasBases()) await pool.useAny(({ driver }) => driver.bases.collect());
+    async collect(options) {
+      if (await pool.hasBases()) await pool.useAny(({ driver }) => driver.bases.collect(options));
     },
     onChange: (onBasesChange) => void Object.assign(listeners, { onBasesChange }),
     onMissing: (fetchBase) => void Object.assign(listeners, { fetchBase }),
