@@ -158,7 +158,7 @@ async function run() {
   sandboxId = sandbox.sandbox_id;
   const running = performance.now() - began;
   const firstResponse = await fetchFromSandbox(sandbox, began);
-  // Only one of the nodes has booted the guest.
+  // Only one of the nodes has started the image.
   const cold = template.replicas.map(({ timings }) => timings?.first_answer_ms).find(Boolean);
   console.log(`  sandbox ${sandbox.sandbox_id} running ${ms(running)} after the request`);
   if (firstResponse === undefined) {
@@ -171,7 +171,7 @@ async function run() {
       throw new Error("the sandbox sent an unexpected response");
     if (cold) {
       console.log(
-        `  cold boot to first response: ${ms(cold)}, ${(cold / firstResponse.after).toFixed(1)} times as long`,
+        `  the image's own start, until its first response: ${ms(cold)}, ${(cold / firstResponse.after).toFixed(1)} times as long`,
       );
     }
   }

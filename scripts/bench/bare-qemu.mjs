@@ -15,6 +15,7 @@ import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { compileProgram } from "../lib/program.mjs";
+import { makeDemoTemplate } from "./daemon-process.mjs";
 
 const { MARK, REQUEST, encode } = await import(await compileProgram("src/runtime/agent/frames.ts"));
 /** The descriptor at which QEMU gets the connection to the guest's agent. */
@@ -58,6 +59,10 @@ async function load(channel) {
   }
   throw new Error("QEMU ended before its guest ran");
 }
+
+/** QEMU alone restores only a whole memory. No base snapshot has this size, so the image boots. */
+export const makeBootedTemplate = (daemon, reference) =>
+  makeDemoTemplate(daemon, reference, "1Gi", "264Mi");
 
 /**
  * Takes the command line of a running sandbox. The returned function prepares a VM's folder and

@@ -148,13 +148,18 @@ export async function startDaemon(
 }
 
 /** Creates the demo's template on a daemon and waits until it is READY. */
-export async function makeDemoTemplate(daemon, reference, writable_layer_size = "1Gi") {
+export async function makeDemoTemplate(
+  daemon,
+  reference,
+  writable_layer_size = "1Gi",
+  mem = "256Mi",
+) {
   const job = await daemon.call("POST", "/v1/templates/from-image", {
     source_image_ref: reference,
     writable_layer_size,
     exposed_ports: [8080],
     container_overrides: {
-      resources: { cpu: "1000m", mem: "256Mi" },
+      resources: { cpu: "1000m", mem },
       probe: { port: 8080, path: "/health" },
     },
   });

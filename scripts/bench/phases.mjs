@@ -17,10 +17,14 @@ function printPhases(job, guest) {
     ["manifest", spent("PULLING"), "the start of the build's threads"],
     ["layers to ext4", spent("UNPACKING"), "processor: inflating and SHA-256"],
     ["metadata, flush", spent("BUILDING_EXT4"), "disk"],
-    ["boot", guest.command_started_ms, "one processor: the guest's kernel"],
+    ["start", guest.command_started_ms, "one processor: the guest mounts the image"],
     ["probe", guest.first_answer_ms - guest.command_started_ms, "the image's own program"],
-    ["settling", guest.settle_ms, "a window of 250 ms in which the guest is idle"],
-    ["snapshot", guest.snapshot_ms + guest.flush_ms, "disk: the flush of the guest's memory"],
+    ["settling", guest.settle_ms, "a window of 100 ms in which the guest is idle"],
+    [
+      "snapshot",
+      guest.snapshot_ms + guest.flush_ms,
+      "the comparison and the flush of the changed memory",
+    ],
   ];
   const total = between(job.created_at, job.ended_at);
   const rest = lines.reduce((left, [, ms]) => left - ms, total);

@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
-import { bareQemu } from "./bare-qemu.mjs";
-import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
+import { bareQemu, makeBootedTemplate } from "./bare-qemu.mjs";
+import { startDaemon } from "./daemon-process.mjs";
 import {
   firstResponse,
   interleave,
@@ -69,7 +69,7 @@ function againstBare(name, ours, bare) {
 
 async function compare(work, reference, daemons) {
   const templates = [];
-  for (const daemon of daemons) templates.push(await makeDemoTemplate(daemon, reference));
+  for (const daemon of daemons) templates.push(await makeBootedTemplate(daemon, reference));
   const cold = median(templates.map(({ replicas }) => replicas[0].timings.first_answer_ms));
   const [usual, unpooled] = daemons.map((daemon, index) =>
     sandboxStarter(daemon, templates[index]),

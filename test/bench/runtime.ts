@@ -71,7 +71,8 @@ export async function benchRuntime(
   const rootfsPath = makeGuestRootfs(work);
   const { driver } = await openDriver(join(work, "data"));
   const probe = { ...webGuest().probe, periodMs: 10, failureThreshold: 10_000 };
-  const guest = webGuest({ memoryMib: 256, probe: { ...webGuest().probe!, ...probe } });
+  // No base snapshot has this size, so the image boots.
+  const guest = webGuest({ memoryMib: 264, probe: { ...webGuest().probe!, ...probe } });
   try {
     const { accelerator = "" } = await driver.probe();
     const dir = join(work, "data/templates/bench");

@@ -166,7 +166,9 @@ it("binds a step while it runs, steps after a cached step, and a template's boot
   };
   await expect
     .poll(readJobLog, { timeout: scaled(120_000), interval: 250 })
-    .toMatch(/known from an earlier build.*booting with.*the project's rules deny/s);
+    .toMatch(
+      /known from an earlier build.*starting on the base snapshot.*the project's rules deny/s,
+    );
   expect(requested.filter((path) => ["/later", "/boot"].includes(path))).toEqual([]);
   await setPolicy(undefined);
   expect(await second).toMatchObject({ status: "READY" });

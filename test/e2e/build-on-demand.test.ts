@@ -116,7 +116,7 @@ afterAll(async () => {
 it("the command's options for storage reach the template, which needs no memory of its own", async () => {
   const template = await a.get("/v1/templates/base");
   expect(template).toMatchObject({ on_demand: true, copies: 1, expire_after_s: 7 * 86_400 });
-  expect((await a.log(String(template["job_id"]))).join("\n")).not.toContain("booting with");
+  expect((await a.log(String(template["job_id"]))).join("\n")).not.toContain("taking the snapshot");
 });
 
 it("a pull of the build's image finds the artifact that the build has converted", async () => {

@@ -186,7 +186,7 @@ describe("a build", () => {
     const old = await daemon.ended(String(body["job_id"]));
     expect(old).toMatchObject({ status: "FAILED", error_code: "job_cancelled" });
     expect((await daemon.get("/v1/templates/same"))["template_id"]).toBe(job.template_id);
-    expect(await daemon.names("sandboxes")).toEqual([]);
+    expect(await daemon.sandboxFolders()).toEqual([]);
   });
 
   it("goes on after the daemon was killed, and leaves no guest behind", async () => {
@@ -201,7 +201,7 @@ describe("a build", () => {
     expect(job, (await daemon.log(id)).join("\n")).toMatchObject({ status: "READY" });
     const log = (await daemon.log(id)).join("\n");
     expect(log).toMatch(/step 1 and all before it are known from an earlier build/);
-    expect(await daemon.names("sandboxes")).toEqual([]);
+    expect(await daemon.sandboxFolders()).toEqual([]);
     expect(await inSandbox(job.template_id, "cat /kept /late")).toBe("kept\nlate\n");
   });
 

@@ -1,4 +1,5 @@
 /** What nearly full disks and exceeded quotas still allow, and what deleting files gives back. */
+import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
 import { measureFiles, readDisk } from "../../src/runtime/disk/disk-folder.ts";
@@ -37,6 +38,7 @@ test("a restart policy and a pause need only their own bytes of a full disk", as
   const sum = await checksum("always", "/keep");
   // Above its first threshold, the node boots the base snapshot that a start will need.
   await daemon.stop();
+  await rm(join(daemon.dataDir, "sandboxes/.bases"), { recursive: true });
   await daemon.start();
   await expect.poll(() => daemon.output, SLOW).toContain("a base snapshot was made");
   await disk.fill(40 * MIB);

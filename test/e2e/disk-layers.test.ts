@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
-import { damageText, listDiskFiles } from "../support/disks.ts";
+import { damageText, readStart, listDiskFiles } from "../support/disks.ts";
 import { SmallDisk } from "../support/small-disk.ts";
 import { cli, startWebCluster } from "../support/web-cluster.ts";
 import { scaled } from "../support/time-scale.ts";
@@ -133,10 +133,15 @@ test(
     ];
     await damageText(listDiskFiles(join(b.dataDir, "sandboxes/alone")), "alone\nalone");
     await b.start();
-    const isDamaged = (path: string) =>
-      ["#eld\nheld", "#inux version"].some((text) => readFileSync(path).includes(text));
+    const findDamage = async (path: string) => {
+      const bytes = await readStart(path);
+      return ["#eld\nheld", "#inux version"].filter((text) => bytes.includes(text));
+    };
     await expect
-      .poll(() => damaged.filter(isDamaged), { timeout: scaled(240_000), interval: 2_000 })
+      .poll(async () => (await Promise.all(damaged.map(findDamage))).flat(), {
+        timeout: scaled(240_000),
+        interval: 2_000,
+      })
       .toEqual([]);
     await expect
       .poll(async () => JSON.stringify(await b.get("/v1/doctor")), {

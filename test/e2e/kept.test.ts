@@ -134,7 +134,7 @@ describe("a sandbox keeps running when the daemon starts", () => {
     await daemon.kill();
     await other.start();
     expect((await other.request("DELETE", "/v1/sandboxes/sb-one")).status).toBe(204);
-    expect(await other.names("sandboxes")).toEqual([]);
+    expect(await other.sandboxFolders()).toEqual([]);
     expect(await processesBelow(join(dataDir, "sandboxes"))).toEqual([]);
     await waitFor(
       "the disk server to end",

@@ -1,6 +1,7 @@
 /** Real guests give memory back to their host: freed pages, their caches, and their processes. */
 import { createHash, randomUUID } from "node:crypto";
-import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { createReadStream } from "node:fs";
+import { readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, it } from "vitest";
@@ -34,8 +35,13 @@ const untilBelow = (id: string, mib: number) =>
 async function templateDigest(): Promise<string> {
   const templates = join(daemon.dataDir, "templates");
   const folder = (await readdir(templates)).find((name) => name.startsWith("tpl-"))!;
-  const memory = await readFile(join(templates, folder, "memory"));
-  return createHash("sha256").update(memory).digest("hex");
+  const hash = createHash("sha256");
+  for (const name of await readdir(join(templates, folder))) {
+    if (!name.startsWith("memory.")) continue;
+    for await (const bytes of createReadStream(join(templates, folder, name)))
+      hash.update(bytes as Buffer);
+  }
+  return hash.digest("hex");
 }
 
 it("freed memory returns, also after a resume, and the template's memory stays as it is", async () => {

@@ -78,7 +78,7 @@ async function inspect(node: TestDaemon) {
   const sandboxes = await node.items("/v1/sandboxes?all=true");
   return {
     sandboxes: sandboxes.map(({ status, note }) => note ?? status),
-    folders: await node.names("sandboxes"),
+    folders: await node.sandboxFolders(),
     volumes: await node.names("volumes"),
     runs: (await processesBelow(join(node.dataDir, "sandboxes"))).length > 0,
   };

@@ -125,7 +125,7 @@ test("a sandbox's fork whose daemon is killed leaves no copy and no process", as
   await a.kill();
   await restart(a);
   expect(await readStates(a)).toBe(RUNNING);
-  await waitFor("the cleanup", async () => (await a.names("sandboxes")).length === 1);
+  await waitFor("the cleanup", async () => (await a.sandboxFolders()).length === 1);
   expect(await processesBelow(a.dataDir)).toHaveLength(before.length);
   await expectPackets(a, "one", "two");
 });

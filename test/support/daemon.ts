@@ -350,6 +350,11 @@ export class TestDaemon {
     return runCli(this.#main, ["--data-dir", this.dataDir, ...args]);
   }
 
+  /** Leaves out the base snapshots. */
+  async sandboxFolders(): Promise<string[]> {
+    return (await this.names("sandboxes")).filter((name) => name !== ".bases");
+  }
+
   /** Lists the names in a subfolder of the data folder; empty if the subfolder does not exist. */
   async names(folder: string): Promise<string[]> {
     return (await readdir(join(this.dataDir, folder)).catch(() => [])).sort();

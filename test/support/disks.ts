@@ -1,8 +1,9 @@
 /** Layered disks and transfers over real files, without a daemon. */
 import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
-import { open, readFile } from "node:fs/promises";
+import { createReadStream, existsSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { hashChunks, readManifest } from "../../src/system/bulk/file-manifest.ts";
 import { skipHoles } from "../../src/system/bulk/skip-holes.ts";
 import { createCheckpointFiles } from "../../src/daemon/host/effects/checkpoint-files.ts";
@@ -93,7 +94,7 @@ export async function damageText(
   text: string,
 ): Promise<string> {
   for (const { path } of files) {
-    const at = (await readFile(path)).indexOf(text);
+    const at = (await readStart(path)).indexOf(text);
     if (at < 0) continue;
     const file = await open(path, "r+");
     await file.write("#", at).finally(() => file.close());
@@ -101,3 +102,7 @@ export async function damageText(
   }
   throw new Error(`no file has ${text}`);
 }
+
+/** A memory file is too large for a buffer, but only its start is online in the tests' guests. */
+export const readStart = (path: string, bytes = 256 * 1_048_576): Promise<Buffer> =>
+  buffer(createReadStream(path, { end: bytes - 1, highWaterMark: 4 * 1_048_576 }));

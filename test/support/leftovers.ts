@@ -94,8 +94,8 @@ export async function leftovers(daemon: TestDaemon): Promise<string[]> {
   const ids = sandboxes.map((s) => s["sandbox_id"]);
   for (const name of await daemon.names("sandboxes/.bases"))
     if (name.endsWith(".new")) problems.push(`the base ${name} is incomplete`);
-  for (const name of await daemon.names("sandboxes")) {
-    if (![...ids, ".bases"].includes(name)) problems.push(`sandboxes/${name} is orphaned`);
+  for (const name of await daemon.sandboxFolders()) {
+    if (!ids.includes(name)) problems.push(`sandboxes/${name} is orphaned`);
   }
   const pids = sandboxes.map((s) => s["pid"]);
   for (const pid of await processesBelow(dataDir)) {

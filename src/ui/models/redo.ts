@@ -41,9 +41,9 @@ export const MODE_LABELS: Readonly<Record<RedoMode, string>> = {
 const FROM: Readonly<Record<string, string>> = {
   BUILDING_EXT4: "First the image is pulled and its root filesystem is built again.",
   DISTRIBUTING:
-    "Nodes without the root filesystem fetch it. Each node boots the guest and takes a new snapshot.",
+    "Nodes without the root filesystem fetch it. The image starts anew, and each node gets a new snapshot.",
   SNAPSHOTTING:
-    "The root filesystem stays unchanged. Each node boots the guest and takes a new snapshot.",
+    "The root filesystem stays unchanged. The image starts anew, and each node gets a new snapshot.",
 };
 
 /** Lists the effects, the most important first. */

@@ -3,17 +3,28 @@ import fs from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { isAppError, type AppError } from "../../../src/domain/index.ts";
+import { copySparse } from "../../../src/system/files/file-copy.ts";
 import type { Subject } from "./suite.ts";
+
+/** The rest of a larger file becomes a hole. */
+const MAX_GARBAGE_BYTES = 16 * 1_048_576;
 
 /** Each puts something in the place of a file that was moved away, since others may link it. */
 const DAMAGES = {
   missing: () => undefined,
   empty: (path) => fs.writeFileSync(path, ""),
-  "cut short": (path, bytes) => fs.writeFileSync(path, bytes.subarray(0, bytes.length >> 2)),
-  garbage: (path, bytes) => fs.writeFileSync(path, bytes.fill("garbage")),
+  "cut short": async (path, intact) => {
+    await copySparse(intact, path);
+    fs.truncateSync(path, Math.floor(fs.statSync(intact).size / 4));
+  },
+  garbage: (path, intact) => {
+    const { size } = fs.statSync(intact);
+    fs.writeFileSync(path, Buffer.alloc(Math.min(size, MAX_GARBAGE_BYTES), "garbage"));
+    fs.truncateSync(path, size);
+  },
   // Root can read a file of any mode, but no link to itself.
   unreadable: (path) => fs.symlinkSync(basename(path), path),
-} satisfies Record<string, (path: string, bytes: Buffer) => void>;
+} satisfies Record<string, (path: string, intact: string) => unknown>;
 
 /** For each kind of folder that the driver has: the files without which its operation must fail. */
 type NeededFiles = Partial<Record<"running" | "paused" | "stopped" | "snapshot", RegExp>>;
@@ -79,7 +90,7 @@ export function describeDamage(on: Subject, { running, paused, stopped, snapshot
         const [path, label] = [join(dir, name), `${name}: ${kind}`];
         await on.driver.close({ keepSandboxes: true });
         fs.renameSync(path, aside);
-        damage(path, fs.readFileSync(aside));
+        await damage(path, aside);
         await on.openAgain();
         expect(await on.driver.reap(), label).toEqual([]);
         const ids = async (list: NonNullable<Owner["listedIn"]>) =>

@@ -48,7 +48,7 @@ test("images of different sizes share one memory file, and each starts its own c
   copyFileSync(on.rootfsPath, larger);
   execFileSync("resize2fs", [larger, "96M"], { stdio: "ignore" });
   const [first, second] = await Promise.all([link("first"), link("second", larger)]);
-  const memory = ({ dir }: DriverSnapshot) => statSync(join(dir, "memory")).ino;
+  const memory = ({ dir }: DriverSnapshot) => statSync(join(dir, "memory.base")).ino;
   expect([memory(first), bases().length]).toEqual([memory(second), 1]);
   expect(second.bytes).toBeLessThan(1_048_576);
 

@@ -47,7 +47,11 @@ function spoilBoots(parameters: readonly string[], count = 1) {
   return spy;
 }
 
-function makeTemplate(templateId: string, guest: GuestSpec, usesBase = false) {
+/** No base snapshot has this size, so each template boots a kernel. */
+const BOOTED_MIB = 136;
+
+function makeTemplate(templateId: string, given: GuestSpec, usesBase = false) {
+  const guest = usesBase ? given : { ...given, memoryMib: BOOTED_MIB };
   const lines: string[] = [];
   const note = (line: string) => void lines.push(line);
   const input = { templateId, guest, rootfsPath, usesBase, dir: join(templatesDir, templateId) };

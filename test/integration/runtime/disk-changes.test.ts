@@ -92,7 +92,9 @@ test("the changes of several steps have the digest of the flattened file, withou
 });
 
 test("a sandbox that has booted by itself gets no snapshot without its memory", async () => {
-  await on.restore("booted");
+  // No base snapshot has this size.
+  const guest = { ...on.guest, memoryMib: 136 };
+  await on.restore("booted", on.keep(await on.driver.makeSnapshot(on.bootOf("odd", guest))), guest);
   const input = { sandboxId: "booted", snapshotId: "none", dir: on.templateDir("none") };
   expect(await on.driver.snapshotDisk!({ ...input, guest: idle, isLast: true })).toBeUndefined();
   expect(await shell(on.driver, "booted", "echo writable > /note; cat /note")).toBe("writable\n");

@@ -1,5 +1,5 @@
 /** Guests of one template under one driver, for the tests of a file. */
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished } from "vitest";
@@ -49,6 +49,9 @@ export class Guests {
   }
 
   sandboxDir = (id: string): string => join(this.dataDir, "sandboxes", id);
+  /** Leaves out the base snapshots. */
+  listSandboxFolders = (): string[] =>
+    readdirSync(join(this.dataDir, "sandboxes")).filter((name) => name !== ".bases");
   templateDir = (id: string): string => join(this.dataDir, "templates", id);
 
   /** Boots a template of its own. */

@@ -77,7 +77,7 @@ test("a kill of the daemon within a pause, resume or fork loses no sandbox", SLO
       if ((await on.driver.paused()).length > 0) await resume(on, "survivor");
       expect(await sumMemory(on, "survivor"), `${share} of the ${step}`).toBe(sum);
       expect(await on.processes()).toHaveLength(1);
-      expect(readdirSync(join(on.dataDir, "sandboxes"))).toEqual(["survivor"]);
+      expect(on.listSandboxFolders()).toEqual(["survivor"]);
     }
   }
 });

@@ -6,6 +6,8 @@ import { PAGE_BYTES, readSavedMemory } from "../../../src/runtime/memory/saved-m
 import { readDroppedPages } from "../../../src/runtime/qemu/memory/layer-plan.ts";
 import { readMaps } from "../../../src/runtime/qemu/process/process-maps.ts";
 import { backingFile } from "../../../src/runtime/vm/folders/vm-folder.ts";
+import { copySparse } from "../../../src/system/files/file-copy.ts";
+import { readStart } from "../../support/disks.ts";
 import { errorText } from "../../../src/domain/index.ts";
 import { listDiskFiles } from "../../support/disks.ts";
 import { fetchState } from "../../support/guest.ts";
@@ -92,10 +94,11 @@ test("a damaged layer or another base is refused, and the sandbox stays paused",
   const { fullPath, packPaths } = await pause(on, "two");
   const index = join(on.sandboxDir("two"), "paused/memory.layer");
   for (const path of [packPaths[0]!, index, fullPath]) {
-    const changed = fs.readFileSync(path);
-    changed[200] = (changed[200] ?? 0) ^ 1;
+    const byte = (await readStart(path, 201))[200] ?? 0;
     fs.renameSync(path, join(on.short, "intact"));
-    fs.writeFileSync(path, changed);
+    await copySparse(join(on.short, "intact"), path);
+    const file = await fs.promises.open(path, "r+");
+    await file.write(Uint8Array.of(byte ^ 1), 0, 1, 200).finally(() => file.close());
     const refusal = await resume(on, "two").catch((error: unknown) => error);
     expect(refusal).toMatchObject({ code: "restore_failed" });
     expect(errorText(refusal)).toContain(`${basename(path)} is damaged`);
@@ -108,10 +111,8 @@ test("a damaged layer or another base is refused, and the sandbox stays paused",
 test("a layer outlives its template, and is exported as one file that leaves nothing behind", async () => {
   // A template with files of its own, so that nothing else keeps them.
   const exported = await on.driver.exportSnapshot(on.template);
-  const files = exported.files.map(({ name, path }) => {
-    fs.copyFileSync(path, join(on.short, name));
-    return { name, path: join(on.short, name) };
-  });
+  const files = exported.files.map(({ name }) => ({ name, path: join(on.short, name) }));
+  for (const { name, path } of exported.files) await copySparse(path, join(on.short, name));
   await exported.release?.();
   const { versions } = on.template;
   const input = { ...on.bootOf("own", on.guest), ...exported, versions, files };
@@ -129,7 +130,7 @@ test("a layer outlives its template, and is exported as one file that leaves not
   expect(await on.driver.reap()).toEqual([]);
   const full = on.keep(await on.driver.importSnapshot({ ...input, ...whole }));
   await release?.();
-  expect(fs.readdirSync(join(on.dataDir, "sandboxes"))).toEqual([]);
+  expect(on.listSandboxFolders()).toEqual([]);
   for (const [id, from] of Object.entries({ layered: snapshot, full })) {
     expect((await fetchState(await on.restore(id, from))).note).toBe("alone");
   }

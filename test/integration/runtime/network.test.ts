@@ -210,7 +210,8 @@ describe("the rules of a running guest", () => {
   test("hold while its template boots", async () => {
     await lab.boot("early", { deny_out: ["203.0.113.0/24"] });
     expect(readdirSync(join(lab.dir, "templates/early")).sort()).toEqual([
-      ...["disk", "memory", "qemu.log", "snapshot.json", "state"],
+      ...["disk", "memory.base", "memory.layer", expect.stringMatching(/^memory\.pack-/)],
+      ...["qemu.log", "snapshot.json", "state"],
     ]);
     await start("late", {}, "early");
     const { text } = await lab.run("late", "cat /srv/seen");

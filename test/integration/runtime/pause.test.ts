@@ -65,7 +65,7 @@ describe("a paused sandbox", () => {
     expect(lines).toEqual(lines.map((_, index) => index + 1));
     const last = lines.length + 1;
     await expect.poll(() => say("one", "cat", "/srv/count")).toContain(`\n${last}\n`);
-    expect(readdirSync(join(on.dataDir, "sandboxes"))).toEqual(["one"]);
+    expect(on.listSandboxFolders()).toEqual(["one"]);
   });
 
   test("gets another port if somebody has taken its own, and can be paused again", async () => {
@@ -127,7 +127,7 @@ describe("copies of a running sandbox", () => {
     expect(new Set(seen).size).toBe(75);
     expect(seen).toContain("copy-7");
     expect((await fetchState(sandbox)).note).toBe("shared");
-    const folders = readdirSync(join(on.dataDir, "sandboxes")).sort();
+    const folders = on.listSandboxFolders().sort();
     expect(folders).toEqual([...ids, "origin"].sort());
   });
 });

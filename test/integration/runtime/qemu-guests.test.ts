@@ -32,7 +32,8 @@ describe("a template's boot", () => {
     expect(await processes()).toEqual([]);
     expect(readdirSync(join(dataDir, "templates"))).toEqual(["tpl"]);
     expect(readdirSync(templateDir("tpl")).sort()).toEqual([
-      ...["disk", "memory", "qemu.log", "snapshot.json", "state"],
+      ...["disk", "memory.base", "memory.layer", expect.stringMatching(/^memory\.pack-/)],
+      ...["qemu.log", "snapshot.json", "state"],
     ]);
     expect(on.template.timings["first_answer_ms"]).toBeGreaterThan(0);
     expect(on.consoleLines).toContain("templatecenter: command started");
@@ -108,7 +109,7 @@ describe("a sandbox", () => {
     const sandboxes = [await restore("a"), await restore("b")];
     const mapped = sandboxes.map(({ pid }) => {
       const maps = readFileSync(`/proc/${pid ?? 0}/maps`, "utf8").split("\n");
-      const memory = maps.filter((line) => line.endsWith(`${templateDir("tpl")}/memory`));
+      const memory = maps.filter((line) => /\/memory\.(base|pack-\w+)$/.test(line));
       return memory
         .map((line) => line.split(/\s+/))
         .map(([, mode, , , inode]) => ({ mode, inode }));

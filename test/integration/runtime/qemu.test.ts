@@ -68,7 +68,7 @@ describe("after a kill of the daemon", () => {
     const reaped = await next.reap();
     expect([...reaped, sandbox!.pid].sort()).toEqual(left.sort());
     expect(await processes()).toEqual([sandbox!.pid]);
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["survivor"]);
+    expect(on.listSandboxFolders()).toEqual(["survivor"]);
     expect(readdirSync(join(dataDir, "templates"))).toEqual(["tpl"]);
     await next.close({ keepSandboxes: true });
     expect(await processes()).toEqual([sandbox!.pid]);
@@ -77,6 +77,6 @@ describe("after a kill of the daemon", () => {
     await last.list();
     await last.close({ keepSandboxes: false });
     expect(await processes()).toEqual([]);
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual([]);
+    expect(on.listSandboxFolders()).toEqual([]);
   });
 });

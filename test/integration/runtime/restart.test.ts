@@ -1,5 +1,5 @@
 /** Real guests that have ended, whose disks are read and booted again. */
-import { mkdirSync, readFileSync, readdirSync } from "node:fs";
+import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
@@ -23,8 +23,6 @@ async function lose({ sandboxId, pid }: DriverSandbox): Promise<void> {
 
 const readOverlay = (sandboxId: string) =>
   readFileSync(listDiskFiles(on.sandboxDir(sandboxId))[0]!.path);
-const folders = () =>
-  readdirSync(join(on.dataDir, "sandboxes")).filter((name) => name !== ".bases");
 
 test("a resumed sandbox keeps its work through reads, a failed start, a start and a fork", async () => {
   const sandboxId = "one";
@@ -57,7 +55,7 @@ test("a resumed sandbox keeps its work through reads, a failed start, a start an
   const after = await on.driver.restart!({ sandboxId, guest });
   expect(after.ports).toEqual(before.ports);
   expect((await fetchState(after)).note).toBe("mine");
-  expect(folders()).toEqual([sandboxId]);
+  expect(on.listSandboxFolders()).toEqual([sandboxId]);
   expect(await on.processes()).toEqual([after.pid]);
   const copies = [{ sandboxId: "copy", dir: on.sandboxDir("copy") }];
   const [copy] = await on.driver.fork({ sandboxId, copies, guest });

@@ -3,7 +3,6 @@ import { once } from "node:events";
 import {
   copyFileSync,
   mkdirSync,
-  readFileSync,
   readdirSync,
   renameSync,
   rmSync,
@@ -15,6 +14,7 @@ import { realClock } from "../../../src/system/clock.ts";
 import { removeForwards } from "../../../src/runtime/qemu/network/forwards.ts";
 import { Qmp } from "../../../src/runtime/qemu/qmp.ts";
 import type { SnapshotExport } from "../../../src/domain/index.ts";
+import { readStart } from "../../support/disks.ts";
 import { fetchState, openDriver } from "../../support/guest.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
 import { shareGuests } from "./guests.ts";
@@ -32,7 +32,15 @@ describe("a snapshot of a running sandbox", () => {
     }
     expect(readdirSync(sandboxDir("often")).sort()).toEqual([
       ...["agent.sock", "disk", "driver", "net-control.sock", "net-sockets.sock"],
-      ...["origin-memory", "origin-state", "qemu.log", "qmp.sock", "scratch", "vm.json"],
+      ...[
+        "origin-memory",
+        "origin-state",
+        "previous-save",
+        "qemu.log",
+        "qmp.sock",
+        "scratch",
+        "vm.json",
+      ],
     ]);
     for (const number of [3, 1, 2]) {
       const snapshot = on.taken.get(`often-${number}`)!;
@@ -96,7 +104,7 @@ describe("a snapshot of a running sandbox", () => {
     for (const { path, digest, manifest } of files) {
       expect(digest).toMatch(/^sha256:[0-9a-f]{64}$/);
       expect(manifest.sizeBytes).toBe(statSync(path).size);
-      expect(readFileSync(path).includes(short)).toBe(false);
+      expect((await readStart(path)).includes(short)).toBe(false);
     }
     const otherDir = join(short, "other");
     const rootfs = join(otherDir, "rootfs.ext4");

@@ -95,12 +95,13 @@ export async function collectGarbage(
   return { ...found, unusable: deps.findUnusable(), evictions: [...deps.evictions.due()] };
 }
 
-/** Removes the layers and chunks that a pruning has left unused in these folders. */
+/** Removes the bases, layers and chunks that a pruning has left unused in these folders. */
 export async function collectPrunedFiles(
   deps: ReclaimDeps,
   dirs: readonly string[],
 ): Promise<void> {
   await deps.orphans.sweep();
+  await deps.bases?.collect({ isUrgent: true });
   await deps.collector.collect();
   await deps.trimChunkCache();
   await deps.store.packed?.collect({ isThorough: true, keepsUnfinished: true });

@@ -1,5 +1,5 @@
 /**
- * Makes a replica: gets the artifact, and then a snapshot of the booted guest, which is another
+ * Makes a replica: gets the artifact, and then a snapshot of the started guest, which is another
  * node's or its own. Publishes each phase.
  */
 import {
@@ -205,7 +205,7 @@ export class ReplicaMaker {
     const known = await listKnownGuests(this.#deps, template, this.#made, options.generation);
     const shared = known.length > 0 ? undefined : await sharedBoots.find(template, options);
     if (shared === undefined) return undefined;
-    const what = `${facts.nodeId} fetches the booted guest from ${shared.holder}`;
+    const what = `${facts.nodeId} fetches the saved guest from ${shared.holder}`;
     jobLog.append(template.job_id ?? template.template_id, "info", what);
     return shared;
   }
