@@ -102,7 +102,7 @@ export function findFreePages({ from, written, layout, noteAddress }: CapturedMe
       groups.add(first);
   }
   return withMemoryFiles(from, async (readFrom) => {
-    const readSaved = readFrom(toPageTable(layout.pages, layerRuns));
+    const readSaved = readFrom(toPageTable(layerRuns));
     const frame = Buffer.allocUnsafe(PAGE_BYTES);
     const readFrame = (address: number) => {
       const page = toMemoryPage(layout, address);

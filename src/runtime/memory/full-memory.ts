@@ -26,7 +26,7 @@ export async function writeFullMemory(
   try {
     const buffer = Buffer.allocUnsafe(BATCH_PAGES * PAGE_BYTES);
     await withMemoryFiles(memory, async (readFrom) => {
-      const read = readFrom(toPageTable(layer.memoryPages, layer.runs));
+      const read = readFrom(toPageTable(layer.runs));
       for (const batch of inBatches(layer.runs)) {
         signal?.throwIfAborted();
         for (const { page, count } of batch) {

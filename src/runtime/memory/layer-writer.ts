@@ -11,7 +11,7 @@ import type { MemoryDigests } from "./memory-digests.ts";
 import { chooseKeptPacks } from "./pack-plan.ts";
 import { writePack, type NewPack } from "./pack-writer.ts";
 import { withMemoryFiles, type ReadFrom, type ReadPages } from "./page-reader.ts";
-import { IN_FULL_MEMORY, toPageTable, toRuns, type PageTable } from "./page-table.ts";
+import { IN_FULL_MEMORY, findEnd, toPageTable, toRuns, type PageTable } from "./page-table.ts";
 import {
   MEMORY_FILES,
   memoryPackName,
@@ -96,7 +96,7 @@ export async function writeLayer(input: LayerInput): Promise<MemoryLayer> {
   const origin = addPacks(files, from);
   const originPacks = files.length;
   const previous = addPacks(files, input.previous);
-  const table = toPageTable(full.memoryPages, origin);
+  const table = toPageTable(origin, Math.max(findEnd(origin), findEnd(input.written.runs)));
   const addPack = async (name: string, write: (pack: NewPack) => Promise<number>) => {
     const path = join(to, name);
     const pages = await write({ path, position: files.length, table, signal });
@@ -136,7 +136,7 @@ function writeChanged(
 ): Promise<number> {
   const { table } = pack;
   const states = [previous, origin, []].map((runs) => {
-    const table = toPageTable(pack.table.length, runs);
+    const table = toPageTable(runs);
     return { table, read: readFrom(table) };
   });
   const unused = filterPages(origin, (page) => Boolean(dropped[page] || free[page]));
@@ -145,7 +145,7 @@ function writeChanged(
   // The previous save may have copied unwritten pages, which must not be copied at every save.
   const moved = filterPages(
     previous.filter((run) => run.pack >= originPacks),
-    (page) => table[page] !== IN_FULL_MEMORY,
+    (page) => (table[page] ?? IN_FULL_MEMORY) !== IN_FULL_MEMORY,
   );
   const readOrigin = readFrom(table);
   const runs = [

@@ -26,6 +26,8 @@ export interface NewPack {
 
 const NOT_STORED = -1;
 
+const locate = ({ table }: StoredPages, page: number): number => table[page] ?? IN_FULL_MEMORY;
+
 /** Gives each page of the run the location of the first stored page that equals it. */
 function findStored(
   { page, count }: PageRun,
@@ -34,18 +36,18 @@ function findStored(
   scratch: Buffer,
 ): number[] {
   const locations = new Array<number>(count).fill(NOT_STORED);
-  for (const [order, { table, read }] of states.entries()) {
+  for (const [order, state] of states.entries()) {
     const isOpen = (at: number) =>
       locations[at] === NOT_STORED &&
       !states.some(
-        (other, before) => before < order && other.table[page + at] === table[page + at],
+        (other, before) => before < order && locate(other, page + at) === locate(state, page + at),
       );
     if (!locations.some((_, at) => isOpen(at))) continue;
-    read(page, scratch.subarray(0, content.length));
+    state.read(page, scratch.subarray(0, content.length));
     for (let at = 0; at < count; at++) {
       const [start, end] = [at * PAGE_BYTES, (at + 1) * PAGE_BYTES];
       if (isOpen(at) && content.compare(scratch, start, end, start, end) === 0)
-        locations[at] = table[page + at] ?? IN_FULL_MEMORY;
+        locations[at] = locate(state, page + at);
     }
   }
   return locations;

@@ -1,5 +1,5 @@
 /** Says for each page of a guest's memory where it is stored. */
-import type { LayerRun } from "./saved-memory.ts";
+import type { LayerRun, PageRun } from "./saved-memory.ts";
 
 /** The location of every page that is in the full memory. */
 export const IN_FULL_MEMORY = 0;
@@ -13,11 +13,15 @@ export const toLocation = (pack: number, packPage: number): number =>
 export const packAt = (location: number): number => Math.floor(location / PACK_PAGES) - 1;
 export const packPageAt = (location: number): number => location % PACK_PAGES;
 
-/** The location of each page. */
+/** The location of each page. The pages after its end are in the full memory. */
 export type PageTable = Uint32Array;
 
-export function toPageTable(memoryPages: number, runs: readonly LayerRun[]): PageTable {
-  const table = new Uint32Array(memoryPages);
+/** Returns the page after the last of the runs. Most of a machine's memory is offline, and follows that. */
+export const findEnd = (runs: readonly PageRun[]): number =>
+  runs.reduce((end, { page, count }) => Math.max(end, page + count), 0);
+
+export function toPageTable(runs: readonly LayerRun[], pages = findEnd(runs)): PageTable {
+  const table = new Uint32Array(pages);
   for (const { page, count, pack, packPage } of runs) {
     const first = toLocation(pack, packPage);
     for (let at = 0; at < count; at++) table[page + at] = first + at;
@@ -30,7 +34,7 @@ export function countAdjacent(table: PageTable, page: number, limit: number): nu
   const first = table[page] ?? IN_FULL_MEMORY;
   const step = first === IN_FULL_MEMORY ? 0 : 1;
   let count = 1;
-  while (count < limit && table[page + count] === first + count * step) count++;
+  while (count < limit && (table[page + count] ?? IN_FULL_MEMORY) === first + count * step) count++;
   return count;
 }
 

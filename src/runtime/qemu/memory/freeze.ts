@@ -86,7 +86,10 @@ async function tryFindFreePages(
   memory: Pick<CapturedMemory, "from" | "written">,
   noteAddress: number | undefined,
 ): Promise<Uint8Array | undefined> {
-  const runs = [...memory.written.runs, ...(memory.from.layer?.runs ?? [])];
+  const { runs: earlier = [], packs = [] } = memory.from.layer ?? {};
+  // A template's pack takes its space in any case.
+  const own = earlier.filter(({ pack }) => packs[pack]?.isOfTemplate !== true);
+  const runs = [...memory.written.runs, ...own];
   const isSmall = runs.reduce((sum, { count }) => sum + count, 0) < MIN_SEARCHED_PAGES;
   if (noteAddress === undefined || isSmall || !(await reportsFreePages(qmp))) return undefined;
   try {

@@ -4,6 +4,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { writeExactly } from "../../../system/durable.ts";
 import type { WrittenMemory } from "../../memory/layer-writer.ts";
 import { BATCH_PAGES, inBatches, readExactly } from "../../memory/page-reader.ts";
+import { findEnd } from "../../memory/page-table.ts";
 import { PAGE_BYTES, type PageRun } from "../../memory/saved-memory.ts";
 import type { WrittenPages } from "./written-pages.ts";
 
@@ -63,7 +64,7 @@ export class ProcessMemory implements MemoryReader {
   async #copy(runs: readonly PageRun[], path: string): Promise<WrittenMemory["read"]> {
     const kept = this.#kept;
     const spare = Buffer.allocUnsafe(BATCH_PAGES * PAGE_BYTES);
-    const positions = new Uint32Array(this.#pages.memoryPages);
+    const positions = new Uint32Array(findEnd(runs));
     let copied = 0;
     let batches = 0;
     for (const batch of inBatches(runs)) {

@@ -9,6 +9,7 @@ import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { WrittenMemory } from "../../memory/layer-writer.ts";
 import { readExactly } from "../../memory/page-reader.ts";
+import { findEnd } from "../../memory/page-table.ts";
 import { PAGE_BYTES, type PageRun } from "../../memory/saved-memory.ts";
 import { VM_FILES } from "../command.ts";
 import type { MemoryReader } from "./guest-memory.ts";
@@ -45,7 +46,7 @@ export class MonitorMemory implements MemoryReader {
     const { split } = this.#layout;
     const runs = (await this.#pages.list()).flatMap((run) => cut(run, split));
     /** For each saved page the first page of its group, which names the group's file. */
-    const starts = new Uint32Array(this.#pages.memoryPages);
+    const starts = new Uint32Array(findEnd(runs));
     for (const { page, count } of groupRuns(runs, split)) {
       const val = toGuestAddress(this.#layout, page);
       const filename = `${SAVED}/${page}`;

@@ -7,7 +7,9 @@
  */
 import { open, stat, type FileHandle } from "node:fs/promises";
 import { basename } from "node:path";
+import { LRUCache } from "lru-cache";
 import { DamagedFile } from "../../../domain/index.ts";
+import { startTicks } from "../../../system/processes/process-id.ts";
 import {
   MEMORY_FILES,
   PAGE_BYTES,
@@ -21,6 +23,13 @@ const ENTRY = { present: 0x8000_0000, swapped: 0x4000_0000, file: 0x2000_0000 } 
 const ENTRY_BYTES = 8;
 /** Most of a machine's memory is offline or untouched, and is skipped in blocks of this size. */
 const BLOCK_PAGES = 2_048;
+/** The entries of one read fit into a processor's cache. */
+const READ_PAGES = 32 * BLOCK_PAGES;
+
+interface GrowingRun {
+  readonly page: number;
+  count: number;
+}
 
 export interface GuestMemory {
   /** Where it begins in QEMU's process. */
@@ -34,8 +43,6 @@ export class WrittenPages {
   readonly address: number;
   readonly memoryPages: number;
   readonly #pagemap: FileHandle;
-  /** Serves every call of `list`, because new memory would lengthen the guest's suspension. */
-  #entries: Buffer | undefined;
 
   private constructor({ address, bytes }: GuestMemory, pagemap: FileHandle) {
     this.address = address;
@@ -49,14 +56,19 @@ export class WrittenPages {
     return new WrittenPages(found, await open(`/proc/${pid}/pagemap`, "r"));
   }
 
-  /** Lists the pages written until now, in their order. Calls must not overlap. */
+  /** Lists the pages written until now, in their order. */
   async list(): Promise<PageRun[]> {
-    const entries = (this.#entries ??= Buffer.allocUnsafeSlow(this.memoryPages * ENTRY_BYTES));
-    const at = (this.address / PAGE_BYTES) * ENTRY_BYTES;
-    const { bytesRead } = await this.#pagemap.read(entries, 0, entries.length, at);
-    // The file of a process that has ended is empty, as if no page had been written.
-    if (bytesRead !== entries.length) throw new Error("the guest's pages could not be listed");
-    return toWrittenRuns(entries);
+    const buffer = Buffer.allocUnsafeSlow(READ_PAGES * ENTRY_BYTES);
+    const runs: GrowingRun[] = [];
+    for (let first = 0; first < this.memoryPages; first += READ_PAGES) {
+      const entries = buffer.subarray(0, (this.memoryPages - first) * ENTRY_BYTES);
+      const at = (this.address / PAGE_BYTES + first) * ENTRY_BYTES;
+      const { bytesRead } = await this.#pagemap.read(entries, 0, entries.length, at);
+      // The file of a process that has ended is empty, as if no page had been written.
+      if (bytesRead !== entries.length) throw new Error("the guest's pages could not be listed");
+      addWrittenRuns(runs, entries, first);
+    }
+    return runs;
   }
 
   close(): Promise<void> {
@@ -68,24 +80,25 @@ export class WrittenPages {
 const isWritten = (entry: number): boolean =>
   (entry & ENTRY.swapped) !== 0 || ((entry & ENTRY.present) !== 0 && (entry & ENTRY.file) === 0);
 
-function toWrittenRuns(entries: Buffer): PageRun[] {
+function addWrittenRuns(runs: GrowingRun[], entries: Buffer, firstPage: number): void {
   const halves = new Uint32Array(entries.buffer);
-  const memoryPages = entries.length / ENTRY_BYTES;
-  const runs: { readonly page: number; count: number }[] = [];
-  for (let first = 0; first < memoryPages; first += BLOCK_PAGES) {
-    const end = Math.min(memoryPages, first + BLOCK_PAGES);
+  const pages = entries.length / ENTRY_BYTES;
+  for (let first = 0; first < pages; first += BLOCK_PAGES) {
+    const end = Math.min(pages, first + BLOCK_PAGES);
     const block = entries.subarray(first * ENTRY_BYTES, end * ENTRY_BYTES);
     const isUniform = block.subarray(ENTRY_BYTES).equals(block.subarray(0, -ENTRY_BYTES));
     if (isUniform && !isWritten(halves[first * 2 + 1] ?? 0)) continue;
-    for (let page = first; page < end; page++) {
-      if (!isWritten(halves[page * 2 + 1] ?? 0)) continue;
-      const last = runs.at(-1);
+    for (let at = first; at < end; at++) {
+      if (!isWritten(halves[at * 2 + 1] ?? 0)) continue;
+      const [last, page] = [runs.at(-1), firstPage + at];
       if (last !== undefined && last.page + last.count === page) last.count++;
       else runs.push({ page, count: 1 });
     }
   }
-  return runs;
 }
+
+/** A process never moves its guest's memory, and listing a layer's mappings takes milliseconds. */
+const located = new LRUCache<string, GuestMemory>({ max: 4_096 });
 
 /** @throws Error when the process does not map that memory as a whole */
 export async function findGuestMemory(pid: number, memory: SavedMemory): Promise<GuestMemory> {
@@ -94,9 +107,14 @@ export async function findGuestMemory(pid: number, memory: SavedMemory): Promise
     Promise.all(memory.packPaths.map((path) => stat(path, { bigint: true }))),
   ]);
   const packInodes = packs.map(({ ino }) => ino);
+  const key = [pid, await startTicks(pid), full.ino, full.size, ...packInodes].join();
+  const known = located.get(key);
+  if (known !== undefined) return known;
   const mappings = readMaps(pid);
   try {
-    return locateMemory(mappings, full.ino, packInodes, Number(full.size));
+    const found = locateMemory(mappings, full.ino, packInodes, Number(full.size));
+    located.set(key, found);
+    return found;
   } catch (cause) {
     throw new DamagedFile(memory.fullPath, "or one of its packs is not mapped as expected", cause);
   }
