@@ -4,6 +4,7 @@ import {
   AppError,
   BACKUP_FORMAT,
   BACKUP_VERSIONS,
+  areAllUpgraded,
   assertNoGaps,
   errorText,
   isWorthBackup,
@@ -278,6 +279,7 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
         },
         records: captureRecords(catalog),
         isWanted,
+        hasOldMembers: !areAllUpgraded(members, nodes),
         ...(wanted.maxVersion >= BACKUP_VERSIONS.withSandboxes && {
           openArtifact: (artifact) => openArtifact(state, artifact, signal),
         }),

@@ -64,6 +64,8 @@ export interface BackupContent {
   readonly isWanted: (template: TemplateRecord) => Promise<boolean>;
   /** Exports a template or snapshot from any node that has its files. */
   readonly open: (templateId: string, options: { isLayered: boolean }) => Promise<Export>;
+  /** Members of 0.5.0 can restore snapshots only as whole files. */
+  readonly hasOldMembers?: boolean;
   /** Absent if this node has no base snapshots. */
   readonly bases?: BaseSource | undefined;
   /** Opens a file of a commit's memory. Absent unless the backup is to have those. */
@@ -213,7 +215,8 @@ async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array>
   const { openArtifact } = content;
   const guests: TemplateRecord[] = [];
   for (const template of openArtifact === undefined ? [] : records.template.values()) {
-    const isGuest = hasMemory(template) || template.kind === "snapshot";
+    const isGuest =
+      hasMemory(template) || (template.kind === "snapshot" && content.hasOldMembers !== true);
     if (isGuest && (await content.isWanted(template))) guests.push(template);
   }
   const hasGuests = hasSandboxes || guests.length > 0;
