@@ -128,7 +128,7 @@ export * from "./guest/network/packet-forwarder.ts";
 export type * from "./service/network-service.ts";
 export type * from "./guest/driver/driver-bases.ts";
 export type * from "./guest/driver/driver-moves.ts";
-export * from "./guest/resources/shared-bases.ts";
+export * from "./node/shared-bases.ts";
 export * from "./image/image-policy.ts";
 export * from "./image/image-inspection.ts";
 export type * from "./image/image-ports.ts";

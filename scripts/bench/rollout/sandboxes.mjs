@@ -33,8 +33,9 @@ async function alternate(sides, measure) {
   );
 }
 
-const compare = (name, [ours, theirs], unit, limit = undefined) =>
-  printRow({
+function compare(name, sides, unit, limit = undefined) {
+  const [ours, theirs] = sides;
+  return printRow({
     name,
     ours: `${ours.toFixed(1)} ${unit}`,
     reference: `${theirs.toFixed(1)} ${unit} of 0.5.0`,
@@ -42,6 +43,7 @@ const compare = (name, [ours, theirs], unit, limit = undefined) =>
     target: limit === undefined ? "no worse" : `at most ${limit} ${unit}`,
     met: ours <= (limit ?? theirs * NOISE),
   });
+}
 
 async function takeSnapshot(daemon, sandbox) {
   const { snapshot_id } = await post(daemon, sandbox, "snapshots");

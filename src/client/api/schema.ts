@@ -5585,15 +5585,6 @@ export type Node = {
   features?: Array<string>;
   /** newest format level of records that the node can read; absent: 1 */
   record_level?: number;
-  /** the saved guests without a disk on which the node's images start */
-  base_snapshots?: Array<{
-    /** equal on all nodes that can share the base snapshot */
-    name: string;
-    /** that of its memory; equal on the nodes that do share it */
-    digest: string;
-    /** whether an image has started on it */
-    is_used: boolean;
-  }>;
   /** when the certificate for HTTPS expires */
   certificate_ends_at?: string;
   cpu_count: number;

@@ -79,8 +79,8 @@ export function createBundleService(
     },
   });
   return {
-    export: (idOrName, { signal }, options) =>
-      relay.open(templates.get(idOrName).template_id, { ...options, signal }),
+    export: (idOrName, { signal }, { isLayered = false } = {}) =>
+      relay.open(templates.get(idOrName).template_id, { isLayered, signal }),
     async import(source, request, context) {
       refuseWhenDraining();
       return imports.take(source, request, context);

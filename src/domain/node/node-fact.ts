@@ -1,6 +1,6 @@
 /** The fact that each node publishes about itself. */
 import { z } from "zod";
-import { baseFactSchema } from "../guest/resources/shared-bases.ts";
+import { baseFactSchema } from "./shared-bases.ts";
 import { auditHeadSchema } from "../access/audit.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { guestSupportSchema } from "./guest-support.ts";

@@ -5,7 +5,7 @@
  */
 import { link, mkdir, readdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { DiskContent } from "../disk/layered-disks.ts";
+import type { StoredFile } from "../../domain/index.ts";
 import type { MemoryDigests } from "./memory-digests.ts";
 import {
   MEMORY_FILES,
@@ -22,7 +22,10 @@ export const PREVIOUS_SAVE = "previous-save";
 const BORROWED = "borrowed-";
 
 export interface PreviousSaveDeps {
-  readonly content: Pick<DiskContent, "find" | "noteRelease">;
+  readonly content: {
+    find(digest: string): StoredFile | undefined | Promise<StoredFile | undefined>;
+    noteRelease(): void;
+  };
   readonly digests: MemoryDigests;
 }
 

@@ -1,13 +1,6 @@
 /** Snapshots of snapshots, copied to another host, aborted, and interrupted by the daemon's end. */
 import { once } from "node:events";
-import {
-  copyFileSync,
-  mkdirSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  statSync,
-} from "node:fs";
+import { copyFileSync, mkdirSync, readdirSync, renameSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { realClock } from "../../../src/system/clock.ts";

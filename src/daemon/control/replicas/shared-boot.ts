@@ -204,9 +204,9 @@ export class SharedBoots {
   /** Resolves when a replica of the template has changed, or after `POLL_MS`. */
   async #awaitNews({ template_id }: TemplateRecord, signal: AbortSignal): Promise<void> {
     const { catalog, clock } = this.#deps;
-    const { promise: changed, resolve } = Promise.withResolvers<void>();
+    const { promise: changed, resolve } = Promise.withResolvers<undefined>();
     const off = catalog.subscribe(
-      ({ kind, id }) => kind === "replica" && id === template_id && resolve(),
+      ({ kind, id }) => kind === "replica" && id === template_id && resolve(undefined),
     );
     await withTimeLimit(changed, { clock, signal, ms: POLL_MS }).finally(off);
   }

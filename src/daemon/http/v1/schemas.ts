@@ -164,7 +164,8 @@ export const SnapshotOperationView = named("SnapshotOperation", snapshotOperatio
 export const AcquireRef = named("AcquireRuntimeRefRequest", acquireRefSchema);
 export const ObservedRefsBody = named("ObservedRuntimeRefs", observedRefsSchema);
 export const RuntimeRefView = named("RuntimeRef", runtimeRefSchema);
-export const Node = named("Node", nodeFactSchema);
+/** Which base snapshots a node has concerns only the other nodes, and is no promise of the API. */
+export const Node = named("Node", nodeFactSchema.omit({ base_snapshots: true }));
 export const StorageStates = named("StorageList", storageListSchema);
 export const ClusterState = named("Cluster", clusterViewSchema);
 export const RefusedMessageView = named("RefusedMessage", refusedMessageSchema);

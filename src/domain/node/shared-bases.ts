@@ -1,7 +1,7 @@
 /** Decides which base snapshot the nodes of one kind share. Pure. */
 import { z } from "zod";
-import { shortTextSchema } from "../../base/schema-fields.ts";
-import { digestSchema } from "../../base/transfer-file.ts";
+import { shortTextSchema } from "../base/schema-fields.ts";
+import { digestSchema } from "../base/transfer-file.ts";
 
 export const baseFactSchema = z.object({
   name: shortTextSchema.describe("equal on all nodes that can share the base snapshot"),

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { choosePreferredBases, toSentDescription } from "../../../../../src/domain/index.ts";
+import { choosePreferredBases, toSentDescription } from "../../../../src/domain/index.ts";
 
 const node = (node_id: string, digest: string, is_used = false, name = "small") => ({
   node_id,
