@@ -47,6 +47,7 @@ async function join(daemon, member, name) {
  * settled.
  */
 async function untilInSync(daemons, timeoutMs) {
+  if (daemons.length === 1) return;
   const isWhole = (state) =>
     state?.members.filter((member) => member.liveness === "alive").length === daemons.length &&
     !state.quorum.changing;

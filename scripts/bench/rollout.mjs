@@ -7,22 +7,21 @@ import { measureNodes } from "./rollout/nodes.mjs";
 import { measureSandboxes } from "./rollout/sandboxes.mjs";
 import { prepareVersions } from "./rollout/services.mjs";
 
-/** @param {string} groups numbers of nodes, and the word `sandboxes` */
-export async function benchRollout(groups = "1,3,8,sandboxes") {
+/** @param {string} groups numbers of nodes, and the words `starts` and `saves` */
+export async function benchRollout(groups = "1,3,8,starts,saves") {
   const wanted = groups.split(",");
-  const unknown = wanted.find((group) => !/^([1-9]\d?|sandboxes)$/.test(group));
+  const unknown = wanted.find((group) => !/^([1-9]\d?|starts|saves)$/.test(group));
   if (unknown !== undefined)
-    throw new Error(`${unknown} is neither a number of nodes nor "sandboxes"`);
+    throw new Error(`${unknown} is not a number of nodes, "starts" or "saves"`);
   const release = await prepareRelease("1db22f29");
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   try {
     const withVersion = await prepareVersions(work);
     const rows = [];
     for (const group of wanted) {
-      const measured =
-        group === "sandboxes"
-          ? measureSandboxes(work, withVersion, release)
-          : measureNodes(Number(group), withVersion, release);
+      const measured = /^\d/.test(group)
+        ? measureNodes(Number(group), withVersion, release)
+        : measureSandboxes(group, { work, withVersion, release });
       rows.push(...(await measured));
     }
     return rows;

@@ -124,7 +124,8 @@ async function measureMany(daemon, images) {
   return { seconds: makeMs / 1_000, diskMib, memoryMib };
 }
 
-export async function measureSandboxes(work, withVersion, release) {
+/** @param {string} group `starts` or `saves` */
+export async function measureSandboxes(group, { work, withVersion, release }) {
   const images = [];
   while (images.length <= TEMPLATES) {
     const dir = join(work, `small-${images.length}`);
@@ -143,17 +144,19 @@ export async function measureSandboxes(work, withVersion, release) {
   try {
     const python = await withVersion((image) => toSides((daemon) => createTemplate(daemon, image)));
     const small = await toSides((daemon) => makeDemoTemplate(daemon, images[0]));
-    const rows = [
-      ...(await lifeRows("Python, default size", python)),
-      ...(await lifeRows("busybox, 256 MiB", small)),
-    ];
+    if (group === "starts") {
+      return [
+        ...(await lifeRows("Python, default size", python)),
+        ...(await lifeRows("busybox, 256 MiB", small)),
+      ];
+    }
     const saves = await inTurn(python, measureSaves);
     const unchanged = "of a guest with 64 MiB of unchanged memory";
-    rows.push(
+    const rows = [
       compare(`Each further snapshot ${unchanged}`, saves("snapshots"), "MiB", 5),
       compare(`Each further fork ${unchanged}`, saves("forks"), "MiB", 5),
       compare(`${STEPS} snapshots with 600 KiB of new data each`, saves("steps"), "MiB"),
-    );
+    ];
     const many = await inTurn(daemons, (daemon) => measureMany(daemon, images.slice(1)));
     return [
       ...rows,
