@@ -5,8 +5,10 @@
  * Documentation/admin-guide/mm/pagemap.rst). QEMU's own record of written pages, used for
  * migration, is unsuitable: under TCG it misses some.
  */
+import { readSync } from "node:fs";
 import { open, stat, type FileHandle } from "node:fs/promises";
 import { basename } from "node:path";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { LRUCache } from "lru-cache";
 import { DamagedFile } from "../../../domain/index.ts";
 import { startTicks } from "../../../system/processes/process-id.ts";
@@ -25,6 +27,8 @@ const ENTRY_BYTES = 8;
 const BLOCK_PAGES = 2_048;
 /** The entries of one read fit into a processor's cache. */
 const READ_PAGES = 32 * BLOCK_PAGES;
+/** Read in one turn of the event loop, which takes a few milliseconds. */
+const TURN_PAGES = 8 * READ_PAGES;
 
 interface GrowingRun {
   readonly page: number;
@@ -63,7 +67,9 @@ export class WrittenPages {
     for (let first = 0; first < this.memoryPages; first += READ_PAGES) {
       const entries = buffer.subarray(0, (this.memoryPages - first) * ENTRY_BYTES);
       const at = (this.address / PAGE_BYTES + first) * ENTRY_BYTES;
-      const { bytesRead } = await this.#pagemap.read(entries, 0, entries.length, at);
+      if (first % TURN_PAGES === 0) await nextTurn();
+      // Synchronous, because a suspended guest would wait for the thread pool at every read.
+      const bytesRead = readSync(this.#pagemap.fd, entries, 0, entries.length, at);
       // The file of a process that has ended is empty, as if no page had been written.
       if (bytesRead !== entries.length) throw new Error("the guest's pages could not be listed");
       addWrittenRuns(runs, entries, first);
