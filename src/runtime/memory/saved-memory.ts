@@ -189,7 +189,7 @@ export async function markTemplateLayer(dir: string): Promise<void> {
 /**
  * Names of a layer's files without its full memory: all that a node with that full memory needs.
  */
-export const layerFiles = ({ packs }: MemoryLayer): string[] => [
+const layerFiles = ({ packs }: MemoryLayer): string[] => [
   MEMORY_FILES.index,
   ...packs.map(({ digest }) => memoryPackName(digest)),
 ];

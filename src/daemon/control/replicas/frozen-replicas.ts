@@ -25,7 +25,7 @@ export interface FrozenDeps extends Pick<DeliverDeps, "store" | "facts" | "log">
   readonly swarm: Pick<Swarm, "fetch">;
   readonly driver: RuntimeDriver;
   readonly snapshotLayers: Pick<SnapshotLayers, "fetch">;
-  /** See the function of that name. */
+  /** Makes a file of the content store that artifact. Returns false if the store lacks the file. */
   readonly holdStored: (artifact: ArtifactRecord, signal: AbortSignal) => Promise<boolean>;
   readonly clock: Pick<Clock, "after">;
   /** Reports whether another node that is up has the whole artifact. */

@@ -2,8 +2,8 @@
  * Makes a snapshot's disk a root filesystem, with its journal replayed: as one raw file, or as the
  * chunks that differ from the earlier root filesystem. The saved guest must resume with its disk
  * unchanged, because its kernel has parts of the disk in memory. So the earlier content of replayed
- * blocks is kept in a layer above the result. The files of saved
- * volumes are copied into the result, for the nodes that boot it.
+ * blocks is kept in a layer above the result. The files of saved volumes are copied into the
+ * result, for the nodes that boot it.
  */
 import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -203,7 +203,7 @@ async function keepReplaced(
   return toLayerEntry(path, layer);
 }
 
-/** Makes the snapshot a template's, which needs nothing but the record's root filesystem and the files above it. */
+/** Puts the snapshot's disk on the record's root filesystem, and marks its memory as a template's. */
 async function rebase(
   { layeredDisks }: ReplayDeps,
   snapshot: DriverSnapshot,

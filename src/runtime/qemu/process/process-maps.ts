@@ -41,10 +41,5 @@ export function parseMaps(maps: string): FileMapping[] {
  * Synchronous, because the kernel gives 4 KiB for each read. With the mappings of a memory layer,
  * asynchronous reads would wait for the thread pool a hundred times.
  */
-const readText = (pid: number): string => readFileSync(`/proc/${pid}/maps`, "utf8");
-
-export const readMaps = (pid: number): FileMapping[] => parseMaps(readText(pid));
-
-/** Does not parse the thousands of private mappings of a memory layer. */
-export const readSharedMaps = (pid: number): FileMapping[] =>
-  parseMaps((readText(pid).match(/^\S+ ...s .*/gm) ?? []).join("\n"));
+export const readMaps = (pid: number): FileMapping[] =>
+  parseMaps(readFileSync(`/proc/${pid}/maps`, "utf8"));

@@ -7,7 +7,7 @@ import { constants, lstatSync, readdirSync, statSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { readStatus } from "../../../system/files/small-reads.ts";
 import type { Access } from "./launcher.ts";
-import { readSharedMaps } from "./process-maps.ts";
+import { readMaps } from "./process-maps.ts";
 
 /**
  * Call this when QEMU has opened its files, and before its guest runs.
@@ -22,12 +22,13 @@ export async function assertReadOnly(pid: number, cwd: string, access: Access): 
     paths.map(async (path) => ({ path, file: await readStatus(path) })),
   );
   const writable = listWritableFiles(pid);
-  const mappings = readSharedMaps(pid);
+  const mappings = readMaps(pid);
   for (const { path, file } of shared) {
     const isOpen = writable.some(({ dev, ino }) => dev === file.dev && ino === file.ino);
     // By name instead of by device, which some filesystems report differently in a mapping.
     const isMapped = mappings.some(
-      (mapping) => mapping.inode === file.ino && basename(mapping.path) === basename(path),
+      (mapping) =>
+        mapping.isShared && mapping.inode === file.ino && basename(mapping.path) === basename(path),
     );
     if (isOpen || isMapped) throw new Error(`QEMU could change ${path}, which other VMs share`);
   }
