@@ -34,6 +34,7 @@ import {
   type StoredArtifact,
   type VerifyOptions,
 } from "../domain/index.ts";
+import { writeManifestFile } from "./chunks/manifest-file.ts";
 import { PackStore } from "./chunks/pack-store.ts";
 import { streamRange } from "./chunks/packed-image.ts";
 import { DIGEST, digestHex, parseDigestHex } from "./digest.ts";
@@ -54,7 +55,7 @@ import {
 import { PackedArtifactStore } from "./packed-artifacts.ts";
 import { Partials, readChunksAt } from "./partial.ts";
 import { repairFile } from "./repair.ts";
-import { publishFolder } from "./publish-folder.ts";
+import { publishFolder, type NewFolder } from "./publish-folder.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
 const FILE_MODE = 0o600;
@@ -180,7 +181,7 @@ class FileArtifactStore implements ArtifactStore {
     if (unknown.length === 0) return;
     for (const { hex, unusableReason } of [...this.#held.values()]) {
       if (unusableReason === undefined) continue;
-      await this.#corruption.remakeManifest(this.#path(hex), hex, this.#stagingPath(), FILE_MODE);
+      await this.#corruption.remakeManifest(this.#path(hex), hex, this.#stagingPath());
     }
     await this.#withLock(async () => {
       const still = unknown.filter((name) => !isKnown(name));
@@ -204,18 +205,18 @@ class FileArtifactStore implements ArtifactStore {
   ): Promise<StoredArtifact> {
     const hex = parseDigestHex(sidecar.artifact.digest);
     assertSafe(sidecar.artifact.artifact_id, "artifact id");
-    const chunks = await encodeMatching(manifest, sidecar, (await stat(scratchPath)).size);
+    await assertMatching(manifest, sidecar, (await stat(scratchPath)).size);
     // Before taking the lock, because flushing gigabytes takes long.
     await syncFile(scratchPath, FILE_MODE);
     return this.#withLock(async () => {
       const text = sidecarCodec.encode(sidecar);
       const name = `${sidecar.artifact.artifact_id}.json`;
-      const files = { [CHUNKS]: chunks, [name]: text, [PACKAGES]: packages };
-      if (this.#held.has(hex)) await this.#adopt(hex, manifest, scratchPath, chunks);
+      const files = { [name]: text, [PACKAGES]: packages };
+      if (this.#held.has(hex)) await this.#adopt(hex, manifest, scratchPath);
       else {
         // An interrupted removal may have left the manifest, which would hide the file.
         await this.packed.release(sidecar.artifact.digest);
-        await this.#publishFolder(hex, scratchPath, sidecar, files);
+        await this.#publishFolder(hex, { path: scratchPath, manifest }, sidecar, files);
       }
       if (packages !== undefined) await this.#keepPackages(hex, packages);
       return this.#name(hex, sidecar, text);
@@ -226,7 +227,7 @@ class FileArtifactStore implements ArtifactStore {
     const { artifact_id: id, digest } = sidecar.artifact;
     const hex = parseDigestHex(digest);
     assertSafe(id, "artifact id");
-    await encodeMatching(manifest, sidecar, manifest.sizeBytes);
+    await assertMatching(manifest, sidecar, manifest.sizeBytes);
     return this.#withLock(async () => {
       const text = sidecarCodec.encode(sidecar);
       const held = this.#held.get(hex);
@@ -483,7 +484,7 @@ class FileArtifactStore implements ArtifactStore {
   /** Publishes the bytes of a new digest, complete, by one rename. */
   async #publishFolder(
     hex: string,
-    rootfs: string | undefined,
+    rootfs: NewFolder["rootfs"],
     sidecar: ArtifactSidecar,
     files: Readonly<Record<string, Uint8Array | string | undefined>>,
   ): Promise<void> {
@@ -506,12 +507,7 @@ class FileArtifactStore implements ArtifactStore {
   /**
    * Handles bytes that are already held: drops the new copy, or replaces a damaged copy with it.
    */
-  async #adopt(
-    hex: string,
-    manifest: ChunkManifest,
-    scratchPath: string,
-    chunks: Uint8Array,
-  ): Promise<void> {
+  async #adopt(hex: string, manifest: ChunkManifest, scratchPath: string): Promise<void> {
     const { sizeBytes } = manifest;
     if (!this.#suspect.has(hex) && this.findDigest(`sha256:${hex}`)?.sizeBytes === sizeBytes) {
       await rm(scratchPath);
@@ -520,12 +516,7 @@ class FileArtifactStore implements ArtifactStore {
     // An operator may have removed the folder, or replaced its files with folders.
     await makeFolders(this.#path(hex), 0o700);
     for (const name of [CHUNKS, ROOTFS]) await dropFolder(this.#path(hex, name));
-    const scratch = this.#stagingPath();
-    await replaceFile(this.#path(hex, CHUNKS), chunks, {
-      scratch,
-      mode: FILE_MODE,
-      flush: "file-and-folder",
-    });
+    await writeManifestFile(this.#path(hex, CHUNKS), manifest, this.#stagingPath());
     await repairFile(this.#path(hex, ROOTFS), scratchPath, manifest, this.#readManifest);
     for (const folder of [this.#path(hex), this.#folders.bytes]) await syncFolder(folder);
     this.#suspect.delete(hex);
@@ -604,18 +595,17 @@ class FileArtifactStore implements ArtifactStore {
 }
 
 /** @returns the encoded manifest @throws AppError artifact_corrupt */
-async function encodeMatching(
+async function assertMatching(
   manifest: ChunkManifest,
   { artifact }: ArtifactSidecar,
   size: number,
 ) {
-  const chunks = viewEncodedManifest(manifest);
   const stated = artifact.ext4_size_bytes;
   if (
     size !== manifest.sizeBytes ||
     size !== stated ||
     manifest.hashes.length !== chunkCount(manifest) * 32 ||
-    (await digestHex(chunks)) !== parseDigestHex(artifact.digest)
+    (await digestHex(viewEncodedManifest(manifest))) !== parseDigestHex(artifact.digest)
   ) {
     throw new AppError(
       "artifact_corrupt",
@@ -623,7 +613,6 @@ async function encodeMatching(
       { meta: { size_bytes: size, manifest_size_bytes: manifest.sizeBytes, stated } },
     );
   }
-  return chunks;
 }
 
 function assertSafe(name: string, what: string): void {

@@ -4,14 +4,8 @@
  */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import {
-  encodeChunkManifest,
-  errorText,
-  isNoFile,
-  type Log,
-  type ReadManifest,
-} from "../domain/index.ts";
-import { replaceFile } from "../system/durable.ts";
+import { errorText, isNoFile, type Log, type ReadManifest } from "../domain/index.ts";
+import { writeManifestFile } from "./chunks/manifest-file.ts";
 import { CHUNKS, ROOTFS, type HeldBytes } from "./inventory.ts";
 
 export class CorruptionTracker {
@@ -51,14 +45,13 @@ export class CorruptionTracker {
   }
 
   /** Rebuilds a missing chunk manifest from the bytes, if they match their digest. */
-  async remakeManifest(dir: string, hex: string, scratch: string, mode: number): Promise<void> {
+  async remakeManifest(dir: string, hex: string, scratch: string): Promise<void> {
     if (this.#hashed.has(hex) || !(await isLost(join(dir, CHUNKS)))) return;
     const digest = `sha256:${hex}`;
     try {
       const found = await this.#readManifest(join(dir, ROOTFS));
       if (found.digest === digest) {
-        const bytes = encodeChunkManifest(found.manifest);
-        await replaceFile(join(dir, CHUNKS), bytes, { scratch, mode, flush: "file-and-folder" });
+        await writeManifestFile(join(dir, CHUNKS), found.manifest, scratch);
       } else {
         this.#hashed.set(
           hex,

@@ -11,7 +11,7 @@
  * An image that is fetched into packs has only `chunks.bin` here, which keeps its chunks from being
  * collected until the next attempt.
  */
-import { mkdir, open, readFile, readdir, rm, type FileHandle } from "node:fs/promises";
+import { open, readFile, readdir, rm, type FileHandle } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
@@ -19,11 +19,11 @@ import {
   chunkCount,
   chunkLength,
   decodeChunkManifest,
-  encodeChunkManifest,
   errorText,
   findHoles,
   isNoFile,
   noneIfMissing,
+  viewEncodedManifest,
   type ChunkManifest,
   type ChunkRoot,
   type Log,
@@ -35,7 +35,7 @@ import { writeManifestFile } from "./chunks/manifest-file.ts";
 import type { PackStore } from "./chunks/pack-store.ts";
 import { PackedPartial } from "./chunks/packed-partial.ts";
 import { digestHex } from "./digest.ts";
-import { makeFolders, replaceFile, syncFolder, writeFileSynced } from "../system/durable.ts";
+import { makeFolders, replaceFile, syncFolder } from "../system/durable.ts";
 import { CHUNKS, ROOTFS } from "./inventory.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
@@ -110,15 +110,13 @@ export class Partials {
     }));
   }
 
-  /** Marks the artifact as open. @returns the encoded manifest */
-  async #claim(hex: string, manifest: ChunkManifest): Promise<Uint8Array> {
-    const encoded = encodeChunkManifest(manifest);
-    if ((await digestHex(encoded)) !== hex) {
+  /** Marks the artifact as open. */
+  async #claim(hex: string, manifest: ChunkManifest): Promise<void> {
+    if ((await digestHex(viewEncodedManifest(manifest))) !== hex) {
       throw new AppError("artifact_corrupt", `the manifest does not match sha256:${hex}`);
     }
     if (this.#open.has(hex)) throw new AppError("wrong_status", `partial ${hex} is open`);
     this.#open.add(hex);
-    return encoded;
   }
 
   async openPacked(
@@ -150,15 +148,14 @@ export class Partials {
   }
 
   async open(hex: string, manifest: ChunkManifest, publish: Publish): Promise<PartialArtifact> {
-    const encoded = await this.#claim(hex, manifest);
+    await this.#claim(hex, manifest);
     let file: FileHandle | undefined;
     try {
       const dir = join(this.#dir, hex);
       const known = await this.manifest(hex);
       if (known === undefined) {
         await rm(dir, { recursive: true, force: true });
-        await mkdir(dir, { mode: 0o700 });
-        await writeFileSynced(join(dir, CHUNKS), encoded, FILE_MODE);
+        await writeManifestFile(join(dir, CHUNKS), manifest);
       }
       file = await openOrCreate(join(dir, ROOTFS));
       await file.truncate(manifest.sizeBytes);

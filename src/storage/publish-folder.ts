@@ -1,14 +1,16 @@
 /** Publishes the folder of a new digest atomically. */
 import { mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import type { ChunkManifest } from "../domain/index.ts";
 import { syncFolder, writeFileSynced } from "../system/durable.ts";
-import { ROOTFS } from "./inventory.ts";
+import { writeManifestFile } from "./chunks/manifest-file.ts";
+import { CHUNKS, ROOTFS } from "./inventory.ts";
 
-interface NewFolder {
+export interface NewFolder {
   /** Where the folder is completed; on the same filesystem. */
   readonly staging: string;
   /** The flushed file of the bytes, which is moved. Undefined for a packed image. */
-  readonly rootfs: string | undefined;
+  readonly rootfs: { readonly path: string; readonly manifest: ChunkManifest } | undefined;
   /** Content of the other files, by name. */
   readonly files: Readonly<Record<string, Uint8Array | string | undefined>>;
   readonly mode: number;
@@ -24,7 +26,10 @@ export async function publishFolder(
     for (const [name, content] of Object.entries(files)) {
       if (content !== undefined) await writeFileSynced(join(staging, name), content, mode);
     }
-    if (rootfs !== undefined) await rename(rootfs, join(staging, ROOTFS));
+    if (rootfs !== undefined) {
+      await writeManifestFile(join(staging, CHUNKS), rootfs.manifest);
+      await rename(rootfs.path, join(staging, ROOTFS));
+    }
     await syncFolder(staging);
     await rename(staging, dir);
   } catch (error) {
