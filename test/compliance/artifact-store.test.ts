@@ -10,7 +10,7 @@ import {
   truncate,
   writeFile,
 } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../src/domain/index.ts";
@@ -270,6 +270,15 @@ describe("the artifact store", () => {
       await store.verify(digest);
       await rm(path);
       expect(store.findDigest(digest)).toBeUndefined();
+    }));
+
+  it("takes no space for the holes in a file's manifest", () =>
+    withStore(async ({ store, publish }) => {
+      const bytes = Buffer.concat([imageBytes(1, 2), Buffer.alloc(2_048 * CHUNK_SIZE_BYTES)]);
+      const { digest, path } = await publish("rfs-1", bytes);
+      const { size, blocks } = await stat(join(dirname(path), "chunks.bin"));
+      expect(blocks * 512).toBeLessThan(size / 4);
+      await store.verify(digest);
     }));
 
   it("replaces a folder in the file's place, and recreates a missing folder", () =>

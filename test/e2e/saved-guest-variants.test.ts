@@ -51,6 +51,35 @@ it("a restored backup takes the original's space, and a bundle brings its base",
   expect(await cli(importer, `run -q --rm step9 ${SUM}`)).toBe(sum);
 });
 
+it("restored templates share their memory with their snapshots again", async () => {
+  const original = await startEmptyNode();
+  const names = ["one", "two", "three"];
+  for (const name of names) {
+    const script = `${FILL}; busybox mkdir /tmp/www; ${SUM} >/tmp/www/index.html
+      exec busybox httpd -f -p 8080 -h /tmp/www`;
+    const create = `tpl create-from-image --image builtin:busybox --name ${name} --memory 128m`;
+    const flags = `--expose-port 8080 --probe 8080 --env NAME=${name} --wait --cmd sh --arg=-ec --arg`;
+    await cli(original, `${create} ${flags}`, script);
+    await cli(original, `run -d --name ${name} ${name}`);
+    await cli(original, `snapshot create ${name} --name of-${name}`);
+    await cli(original, `sandbox rm ${name}`);
+  }
+  const backup = join(dir, "backup-of-templates");
+  await cli(original, "backup", backup);
+
+  const restored = await startEmptyNode();
+  await cli(restored, "restore", backup);
+  await expect.poll(() => usedMib(restored), SOON).toBeLessThan(1.2 * (await usedMib(original)));
+  const readSum = (on: TestDaemon, name: string) => cli(on, `run -q --rm ${name} ${SUM}`);
+  for (const name of names)
+    expect(await readSum(restored, name)).toBe(await readSum(original, `of-${name}`));
+  await expect
+    .poll(() => restored.names("templates"), SOON)
+    .not.toContainEqual(expect.stringContaining("restored"));
+  await cli(restored, "tpl redo one --wait");
+  expect(await readSum(restored, "one")).not.toBe(await readSum(restored, "of-one"));
+});
+
 it.each([
   { memory: 384, cpu: 3_000, isBooted: false },
   { memory: 200, cpu: 500, isBooted: true },

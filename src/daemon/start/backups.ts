@@ -284,10 +284,12 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
           openArtifact: (artifact) => openArtifact(state, artifact, signal),
         }),
         readUsage: (warnings) => usage.history(warnings),
-        bases: sharedBases &&
+        sharedGuests: sharedBases &&
           driver.layers && {
             checkpointFiles,
-            list: sharedBases.list,
+            listBases: sharedBases.list,
+            findReplica: (id) => replicas.snapshot(id),
+            isolateGuests: state.isolateGuests,
             layers: driver.layers,
             signal,
           },
@@ -314,6 +316,7 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
             content,
             checkpointFiles,
             sharedBases,
+            restoredGuests: replicas.restoredGuests,
             folders,
             nodes,
             meter,

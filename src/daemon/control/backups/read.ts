@@ -53,10 +53,12 @@ import { parseLine } from "./record-lines.ts";
 import {
   BASE,
   COMMIT,
+  GUEST,
   SANDBOX,
   SNAPSHOT,
   baseSchema,
   commitSchema,
+  guestSchema,
   type SavedSandbox,
   savedSandboxSchema,
   toScratchFile,
@@ -80,6 +82,7 @@ export interface Backup {
   /** Ids of those snapshots whose files came by their digests. */
   readonly layered: ReadonlySet<string>;
   readonly bases: readonly z.infer<typeof baseSchema>[];
+  readonly guests: readonly z.infer<typeof guestSchema>[];
   /** Where the chunks are that a file came without. Files count as `OnFile` was called. */
   readonly origins: ChunkOrigins;
   readonly volumes: readonly SavedVolume[];
@@ -168,7 +171,9 @@ async function readMembers(
   const records = emptyBackup();
   const usage = { rows: 0, members: [] as Buffer[] };
   const last = [
-    ...(header.version >= BACKUP_VERSIONS.withSandboxes ? [SNAPSHOT, COMMIT, SANDBOX, BASE] : []),
+    ...(header.version >= BACKUP_VERSIONS.withSandboxes
+      ? [SNAPSHOT, COMMIT, SANDBOX, GUEST, BASE]
+      : []),
     ...(header.has_volumes ? [VOLUME] : []),
     END,
   ];
@@ -222,22 +227,18 @@ async function readMembers(
     manifests.push(manifest);
     layered.add(manifest.template.template_id);
   };
+  const readGuest = async <Saved extends { readonly files: readonly BundleFile[] }>(
+    name: string,
+    schema: z.ZodType<Saved>,
+    text: Buffer,
+  ) => {
+    const saved = checked(schema, parseJson(text.toString(), name), name);
+    await readByDigest(saved.files);
+    return saved;
+  };
   const bases: z.infer<typeof baseSchema>[] = [];
-  const readBase = async (text: Buffer) => {
-    const base = checked(baseSchema, parseJson(text.toString(), BASE), BASE);
-    await readByDigest(base.files);
-    bases.push(base);
-  };
+  const guests: z.infer<typeof guestSchema>[] = [];
   const commits = new Set<string>();
-  const readCommit = async (text: Buffer) => {
-    const { template_id, files } = checked(
-      commitSchema,
-      parseJson(text.toString(), COMMIT),
-      COMMIT,
-    );
-    await readByDigest(files);
-    commits.add(template_id);
-  };
   const sandboxes: SavedSandbox[] = [];
   const readSandbox = async (text: Buffer) => {
     const saved = checked(savedSandboxSchema, parseJson(text.toString(), SANDBOX), SANDBOX);
@@ -252,11 +253,15 @@ async function readMembers(
     const onLayer = await onOwn.volume(saved);
     if (await readOwnFiles(input, listLayerFiles(saved), onLayer)) volumes.push(saved);
   };
-  const readers = new Map([
+  const readers = new Map<string, (text: Buffer) => Promise<unknown>>([
     [SNAPSHOT, readSnapshot],
-    [COMMIT, readCommit],
+    [
+      COMMIT,
+      async (text) => commits.add((await readGuest(COMMIT, commitSchema, text)).template_id),
+    ],
     [SANDBOX, readSandbox],
-    [BASE, readBase],
+    [GUEST, async (text) => guests.push(await readGuest(GUEST, guestSchema, text))],
+    [BASE, async (text) => bases.push(await readGuest(BASE, baseSchema, text))],
     [VOLUME, readVolume],
   ]);
   for (; member.name !== END; member = await members.next([MANIFEST, ...last], TEXT)) {
@@ -277,6 +282,7 @@ async function readMembers(
     manifests,
     layered,
     bases,
+    guests,
     origins,
     volumes,
     sandboxes,

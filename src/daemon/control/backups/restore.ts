@@ -16,7 +16,6 @@ import {
 } from "../../../domain/index.ts";
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import { listReplicas } from "../records/records.ts";
-import type { SharedBases } from "../replicas/shared-bases.ts";
 import type { UsageReports } from "../usage/usage-reports.ts";
 import { restoreMemory } from "./commit-memory.ts";
 import { readBackup, readUsage, type Backup, type OnFile } from "./read.ts";
@@ -24,7 +23,7 @@ import { restoreAsDropped, restoreRecords, type RecordDeps } from "./restore-rec
 import { RestoredFiles, type FileDeps } from "./restore-files.ts";
 import { RestoredSandboxes, type RestoredSandboxDeps } from "./restore-sandboxes.ts";
 import { RestoredVolumes, type RestoredVolumeDeps } from "./restore-volumes.ts";
-import { restoreBases } from "./saved-bases.ts";
+import { restoreSharedGuests, type SharedGuestTargets } from "./shared-guests.ts";
 import type { Rebuilder } from "./rebuild.ts";
 
 /** Takes from the S3 bucket what the backup has no files of. */
@@ -37,12 +36,11 @@ export interface BucketRestore {
   checkpoints(folder: string): Promise<string[]>;
 }
 
-export interface RestoreDeps extends FileDeps, Pick<RecordDeps, "catalog"> {
+export interface RestoreDeps extends FileDeps, SharedGuestTargets, Pick<RecordDeps, "catalog"> {
   readonly forVolumes: RestoredVolumeDeps;
   readonly forSandboxes: RestoredSandboxDeps;
   readonly artifacts: Pick<Artifacts, "isAvailable">;
   readonly rebuilder: Pick<Rebuilder, "begin">;
-  readonly sharedBases?: Pick<SharedBases, "restore"> | undefined;
   readonly bucket: BucketRestore | undefined;
   readonly usage: Pick<UsageReports, "restore">;
   /** Names the saved settings that are not in force here. */
@@ -189,7 +187,7 @@ export async function restoreBackup(
     );
     await installFiles({ ...deps, bucket }, backup, files, lost);
     await installFailed(deps, backup, files, warnings);
-    if (deps.sharedBases) warnings.push(...(await restoreBases(deps.sharedBases, backup, files)));
+    warnings.push(...(await restoreSharedGuests(deps, backup, files)));
     await deps.rebuilder.begin(inOrder(lost, backup));
     if (files.passedOver > 0) {
       warnings.push(

@@ -8,6 +8,7 @@ import {
   MAX_LAYERED_FILES,
   ROOTFS_FILE,
   artifactRecordSchema,
+  frozenSchema,
   isSafeId,
   transferFileSchema,
   type BundleFile,
@@ -50,6 +51,16 @@ export const BASE = "base.json";
 export const baseSchema = z.object({
   name: z.string().max(256),
   description: z.record(z.string(), z.number()),
+  files: z.array(fileSchema).max(MAX_LAYERED_FILES),
+});
+
+/** Describes the saved guest of a template, whose files follow as shared files do. */
+export const GUEST = "guest.json";
+export const guestSchema = z.object({
+  template_id: z.string().refine(isSafeId),
+  rootfs_digest: z.string().max(256),
+  is_isolated: z.boolean(),
+  frozen: frozenSchema,
   files: z.array(fileSchema).max(MAX_LAYERED_FILES),
 });
 

@@ -44,7 +44,7 @@ import {
   toJson,
 } from "./format.ts";
 import { formatLine, isBackupKind } from "./record-lines.ts";
-import { writeBases, type BaseSource } from "./saved-bases.ts";
+import { writeSharedGuests, type SharedGuestSource } from "./shared-guests.ts";
 import { USAGE_LINE_ROWS, formatUsageLine } from "./usage-lines.ts";
 import { FileWriter } from "./write-files.ts";
 import { type SandboxSource, writeSandboxes } from "./write-sandboxes.ts";
@@ -67,7 +67,7 @@ export interface BackupContent {
   /** Members of 0.5.0 can restore snapshots only as whole files. */
   readonly hasOldMembers?: boolean;
   /** Absent if this node has no base snapshots. */
-  readonly bases?: BaseSource | undefined;
+  readonly sharedGuests?: SharedGuestSource | undefined;
   /** Opens a file of a commit's memory. Absent unless the backup is to have those. */
   readonly openArtifact?: ((artifact: ArtifactRecord) => Promise<Opened>) | undefined;
   /** Absent unless they are requested. */
@@ -249,7 +249,10 @@ async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array>
     const missing = gaps.missing_sandboxes;
     yield* writeSandboxes(sandboxes, { records, files, volumes: volumes && written, missing });
   }
-  if (hasGuests && content.bases !== undefined) yield* writeBases(content.bases, files);
+  if (hasGuests && content.sharedGuests !== undefined) {
+    const descendants = { records, saved: guests, sandboxes: sandboxes?.items ?? [] };
+    yield* writeSharedGuests(content.sharedGuests, files, descendants);
+  }
   if (volumes !== undefined) yield* writeVolumes(volumes, written, gaps.missing_volumes);
   // These come last, so that a restore can pass over the images for which it has no room either.
   if (isShared) yield* writeTemplates(content, dropped, { files, version }, gaps.missing);

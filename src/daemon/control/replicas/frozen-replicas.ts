@@ -73,7 +73,7 @@ export async function deliverFrozen(
       (await deps.snapshotLayers.fetch(template, { layers, first: options.holder }, signal));
     const files = layered?.files ?? (await fetchFrozen(deps, frozen, signal));
     return (rootfsPath) =>
-      putTogether(deps, template, frozen, { files, rootfsPath, dir, signal })
+      importFrozen(deps, template, frozen, { files, rootfsPath, dir, signal })
         .catch(boots)
         .finally(layered?.release);
   } catch (error) {
@@ -157,7 +157,7 @@ export async function fetchHeld(
 }
 
 /** @throws AppError snapshot_failed */
-function putTogether(
+export function importFrozen(
   { driver }: Pick<FrozenDeps, "driver">,
   { template_id: id, kind }: Pick<TemplateRecord, "template_id" | "kind">,
   frozen: Frozen,

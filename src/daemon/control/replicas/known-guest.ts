@@ -1,7 +1,7 @@
 /**
  * Finds the snapshot of a guest that was booted with the same files and settings. Templates made
  * from steps use it, like the cached result of a step, which is valid until something before it
- * changes.
+ * changes. A restored template uses the guest that the backup has.
  */
 import { isDeepStrictEqual } from "node:util";
 import {
@@ -17,9 +17,11 @@ import type { Records } from "../records/records.ts";
 import { FROM_STEPS } from "../artifacts/publish-file.ts";
 import type { BootDeps } from "./boot-replica.ts";
 import type { MadeReplicas } from "./made-replicas.ts";
+import type { RestoredGuests } from "./restored-guests.ts";
 
 export interface KnownDeps extends BootDeps {
   readonly records: Pick<Records, "get">;
+  readonly restoredGuests: Pick<RestoredGuests, "find">;
 }
 
 const toReplicaVersions = ({ extra, ...versions }: ComponentVersions) => ({
@@ -44,14 +46,17 @@ const guestKey = ({ request }: TemplateRecord, isolate: boolean): string =>
 
 type Made = Pick<MadeReplicas, "ids" | "get">;
 
-/** Lists the snapshots that fit. None does after the first generation: a redo boots anew. */
+/** Lists the snapshots that fit. Only the redo of a restore gets any: other redos boot anew. */
 export async function listKnownGuests(
-  { records, driver, isolateGuests }: KnownDeps,
+  { records, driver, isolateGuests, restoredGuests }: KnownDeps,
   template: TemplateRecord,
   made: Made,
   generation: number,
 ): Promise<DriverSnapshot[]> {
   const { template_id, artifact_id: artifact = "", job_id: job = template_id } = template;
+  const restored = restoredGuests.find(template_id);
+  if (restored !== undefined)
+    return isSameGuest(restored.versions, await driver.versions()) ? [restored] : [];
   const isBuilt = records.get("artifact", artifact)?.build_key.startsWith(FROM_STEPS) === true;
   if (!isBuilt || generation > 1 || !driver.capabilities.copySnapshot) return [];
   if (parseStoredBuild(records.get("job", job) ?? {})?.force === true) return [];
@@ -66,7 +71,7 @@ export async function listKnownGuests(
   });
 }
 
-/** Copies the snapshot of another template into `dir`. Undefined when none fits. */
+/** Copies a snapshot of `listKnownGuests` into `dir`. Undefined when none fits. */
 export async function copyKnownGuest(
   deps: KnownDeps,
   template: TemplateRecord,
@@ -80,8 +85,8 @@ export async function copyKnownGuest(
     const copied = await driver.copySnapshot(copy, { signal: at.signal }).catch(() => undefined);
     at.signal.throwIfAborted();
     if (copied === undefined) continue;
-    const what = `the guest of ${snapshot.templateId} is used, which began with the same files`;
-    jobLog.append(job, "info", what);
+    const origin = snapshot.templateId === templateId ? "the backup" : snapshot.templateId;
+    jobLog.append(job, "info", `the guest of ${origin} is used, which began with the same files`);
     return copied;
   }
   return undefined;

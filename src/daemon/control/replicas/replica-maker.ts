@@ -24,7 +24,7 @@ import type { JobLog } from "../jobs/job-log.ts";
 import { bootReplica, consoleTail, describeFailure } from "./boot-replica.ts";
 import { deliverArtifact, prepareArtifact } from "./deliver-artifact.ts";
 import { assertFits, deliverFrozen } from "./frozen-replicas.ts";
-import { copyKnownGuest, listKnownGuests } from "./known-guest.ts";
+import { copyKnownGuest, listKnownGuests, type KnownDeps } from "./known-guest.ts";
 import type { MadeReplicas } from "./made-replicas.ts";
 import { traceReplica } from "./replica-trace.ts";
 import {
@@ -48,7 +48,7 @@ export const mayPass = (error: unknown): boolean =>
 /** Each fetch has its manifest in memory, and the loss of a node may call for hundreds. */
 const MAX_COMPLETIONS = 8;
 
-type Deps = ReplicaDeps & { readonly sidecars: SnapshotSidecars };
+type Deps = ReplicaDeps & KnownDeps & { readonly sidecars: SnapshotSidecars };
 
 export class ReplicaMaker {
   readonly #deps: Deps;

@@ -20,6 +20,7 @@ import { ReplicaNeeds } from "./replica-needs.ts";
 import { ReplicaMaker } from "./replica-maker.ts";
 import { OnDemandReplicas } from "./on-demand-replicas.ts";
 import { ReplicaQueue } from "./replica-queue.ts";
+import { RestoredGuests } from "./restored-guests.ts";
 import type { Facts } from "../records/records.ts";
 
 /**
@@ -46,6 +47,7 @@ async function cleanReplica(
 
 export class ReplicasWorker {
   readonly sidecars: SnapshotSidecars;
+  readonly restoredGuests: RestoredGuests;
   readonly #deps: ReplicaDeps;
   readonly #made: MadeReplicas;
   readonly #needs: ReplicaNeeds;
@@ -60,7 +62,8 @@ export class ReplicasWorker {
     const sidecars = (this.sidecars = createSnapshotSidecars(deps.folders, deps.log));
     this.#made = new MadeReplicas({ ...deps, sidecars });
     this.#needs = new ReplicaNeeds(deps, this.#made);
-    this.#maker = new ReplicaMaker({ ...deps, sidecars }, this.#made, this.#needs);
+    const restoredGuests = (this.restoredGuests = new RestoredGuests(deps));
+    this.#maker = new ReplicaMaker({ ...deps, sidecars, restoredGuests }, this.#made, this.#needs);
     this.#work = new ReplicaQueue(deps, this.#needs, {
       nothing: () => undefined,
       remove: (id) => cleanReplica(deps, id, () => this.discard(id)),
@@ -84,6 +87,7 @@ export class ReplicasWorker {
       if (isOwnRefs) void this.#made.dropRetired();
       if (isOwnRefs) this.#onDemand.noteUse(entry.id);
       if (isOwnRefs || entry.kind === "template") this.#work.consider(entry.id);
+      if (entry.kind === "template") void this.restoredGuests.dropUnneeded(entry.id);
       if (entry.kind === "artifact" && entry.value?.status === "READY")
         this.#queueArrival(entry.id);
     });
