@@ -12,7 +12,9 @@ export type CallName =
   | "fcntl"
   | "linkat"
   | "mknodat"
-  | "socket";
+  | "socket"
+  | "ioctl"
+  | "addressOf";
 /** A buffer is passed by its address, and must have the size that the call expects. */
 export type Argument = number | bigint | Buffer;
 type Addon = Partial<Record<CallName, (...args: Argument[]) => number>>;

@@ -1,6 +1,7 @@
 /*
  * A Node-API addon with the system calls that Node.js lacks: those on files for the client that
- * serves a host folder, and `socket` for netlink. It names no C library, so it fits that of every host.
+ * serves a host folder, `socket` for netlink, and `ioctl` for page maps. It names no C library, so it
+ * fits that of every host.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -11,12 +12,14 @@
 
 #include "../node-api.h"
 
-enum { MAX_ARGUMENTS = 6 };
+/* `addressOf` returns the address of a buffer, for a structure that points to it. */
+enum { MAX_ARGUMENTS = 6, ADDRESS_OF = -1 };
 
 #define CALL(name) {#name, SYS_##name}
 static const struct { const char *name; long number; } CALLS[] = {
   CALL(fallocate), CALL(fcntl), CALL(linkat), CALL(mknodat), CALL(renameat2), CALL(utimensat),
-  CALL(getxattr), CALL(lgetxattr), CALL(setxattr), CALL(removexattr), CALL(socket),
+  CALL(getxattr), CALL(lgetxattr), CALL(setxattr), CALL(removexattr), CALL(socket), CALL(ioctl),
+  {"addressOf", ADDRESS_OF},
 };
 
 /* Takes numbers, bigints and buffers. Returns the call's result, or the negated error number. */
@@ -33,7 +36,8 @@ static handle call(handle env, handle info) {
       napi_get_value_bigint_int64(env, values[i], words + i, &is_exact);
     }
   }
-  long returned = syscall((long)number, words[0], words[1], words[2], words[3], words[4], words[5]);
+  long returned = (long)number == ADDRESS_OF ? words[0] :
+    syscall((long)number, words[0], words[1], words[2], words[3], words[4], words[5]);
   napi_create_int64(env, returned < 0 ? -errno : returned, &result);
   return result;
 }

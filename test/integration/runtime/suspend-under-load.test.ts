@@ -103,4 +103,6 @@ test("no device writes to the memory of a suspended guest, whatever the host doe
   // Each response takes QEMU's main loop through another turn.
   for (let turns = 0; turns < 50; turns++) await vm.status(60_000);
   expect(await digestMemory()).toBe(before);
+  // Kernels that cannot scan for written pages get the same list.
+  expect(await pages.readEntries()).toEqual(await pages.list());
 });

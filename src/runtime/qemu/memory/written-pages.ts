@@ -18,6 +18,7 @@ import {
   type PageRun,
   type SavedMemory,
 } from "../../memory/saved-memory.ts";
+import { scanWrittenPages } from "./page-scan.ts";
 import { readMaps, type FileMapping } from "../process/process-maps.ts";
 
 /** Flags in the upper half of a page's entry: in memory, on swap, in a file or shared. */
@@ -62,19 +63,32 @@ export class WrittenPages {
 
   /** Lists the pages written until now, in their order. */
   async list(): Promise<PageRun[]> {
+    const runs = scanWrittenPages(this.#pagemap.fd, this.address, this.memoryPages);
+    if (runs === undefined) return this.readEntries();
+    // The scan finds nothing in a process that has ended.
+    this.#read(Buffer.alloc(ENTRY_BYTES), 0);
+    return runs;
+  }
+
+  /** Like `list`, for kernels that cannot scan. Takes some milliseconds for each GiB. */
+  async readEntries(): Promise<PageRun[]> {
     const buffer = Buffer.allocUnsafeSlow(READ_PAGES * ENTRY_BYTES);
     const runs: GrowingRun[] = [];
     for (let first = 0; first < this.memoryPages; first += READ_PAGES) {
       const entries = buffer.subarray(0, (this.memoryPages - first) * ENTRY_BYTES);
-      const at = (this.address / PAGE_BYTES + first) * ENTRY_BYTES;
       if (first % TURN_PAGES === 0) await nextTurn();
-      // Synchronous, because a suspended guest would wait for the thread pool at every read.
-      const bytesRead = readSync(this.#pagemap.fd, entries, 0, entries.length, at);
-      // The file of a process that has ended is empty, as if no page had been written.
-      if (bytesRead !== entries.length) throw new Error("the guest's pages could not be listed");
+      this.#read(entries, first);
       addWrittenRuns(runs, entries, first);
     }
     return runs;
+  }
+
+  /** Synchronous, because a suspended guest would wait for the thread pool at every read. */
+  #read(entries: Buffer, firstPage: number): void {
+    const at = (this.address / PAGE_BYTES + firstPage) * ENTRY_BYTES;
+    // The file of a process that has ended is empty, as if no page had been written.
+    if (readSync(this.#pagemap.fd, entries, 0, entries.length, at) !== entries.length)
+      throw new Error("the guest's pages could not be listed");
   }
 
   close(): Promise<void> {
