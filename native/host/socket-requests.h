@@ -17,7 +17,7 @@ enum { MAX_CONNECTIONS = 4096 };
 #define PLACEHOLDER_RESOLVER_V4 {[10] = 0xff, 0xff, 0, 0, 0, 53}
 
 /* Only the first two kinds get a response. */
-enum { CONNECT_REQUEST = 1, LISTEN_REQUEST, END_OUTPUT_REQUEST, CLOSE_REQUEST };
+enum { CONNECT_REQUEST = 1, LISTEN_REQUEST, END_OUTPUT_REQUEST, CLOSE_REQUEST, RESET_REQUEST };
 
 /* An IPv4 address is written as ::ffff:a.b.c.d. */
 struct socket_request { uint32_t number, kind; uint16_t fd, port; uint8_t address[16]; };

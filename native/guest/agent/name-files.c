@@ -1,4 +1,4 @@
-/* Keeps the names of private networks in /etc/hosts, /etc/resolv.conf and the name server's files. */
+/* Edits /etc/hosts, /etc/resolv.conf and the name server's files, which have the names of private networks. */
 #define _GNU_SOURCE
 #include "addresses.h"
 #include "environment.h"
@@ -15,6 +15,7 @@
 
 /* Ends each line that this file adds to /etc/hosts. */
 #define OWN_LINE " # network"
+#define NO_DOTS "options ndots:0"
 #define DISABLED "# without a network: "
 
 static char *hosts;
@@ -78,12 +79,58 @@ static void edit_resolver(char *old, FILE *next) {
     if (!starts_with(line, "nameserver")) fprintf(next, "%s\n", line);
   }
   /* A member's name comes before the same name in a search domain. */
-  if (!has_ndots) fputs("options ndots:0\n", next);
+  if (!has_ndots) fputs(NO_DOTS "\n", next);
 }
 
-void restore_names(const char *file) {
+static void restore_names(const char *file) {
   if (hosts && !strcmp(file, "hosts")) edit_file(file, edit_hosts);
   if (has_server && !strcmp(file, "resolv.conf")) edit_file(file, edit_resolver);
+}
+
+/* For the two edits below. */
+static const char *earlier_text, *new_text;
+/* The resolver's file names only the guest's own server, which asks the others. */
+static int omits_servers;
+
+static void edit_whole(char *old, FILE *next) { (void)old, fputs(new_text, next); }
+
+static int has_line(const char *text, const char *line, size_t length) {
+  for (size_t other; *text; text += other + !!text[other]) {
+    if ((other = strcspn(text, "\n")) == length && !memcmp(text, line, length)) return 1;
+  }
+  return 0;
+}
+
+static void add_new_lines(FILE *next) {
+  size_t length;
+  for (const char *line = new_text; *line; line += length + !!line[length]) {
+    length = strcspn(line, "\n");
+    if (has_line(earlier_text, line, length) || (omits_servers && starts_with(line, "nameserver"))) continue;
+    fwrite(line, 1, length, next), fputc('\n', next);
+  }
+}
+
+static void edit_merged(char *old, FILE *next) {
+  int is_added = 0;
+  while (old && *old) {
+    char *line = strsep(&old, "\n"), *bare = line + (starts_with(line, DISABLED) ? strlen(DISABLED) : 0);
+    if (omits_servers && !strcmp(line, NO_DOTS) && strstr(new_text, "ndots:")) continue;
+    if (!has_line(earlier_text, bare, strlen(bare)) || has_line(new_text, bare, strlen(bare))) fprintf(next, "%s\n", line);
+    else if (!is_added++) add_new_lines(next);
+  }
+  if (!is_added) add_new_lines(next);
+}
+
+void replace_names(const char *file, const char *text) {
+  new_text = text;
+  edit_file(file, edit_whole), restore_names(file);
+}
+
+void merge_names(const char *file, const char *earlier, const char *text) {
+  earlier_text = earlier, new_text = text, omits_servers = 0;
+  if (has_server && !strcmp(file, "resolv.conf")) edit_file(UPSTREAM_FILE, edit_merged), omits_servers = 1;
+  edit_file(file, edit_merged);
+  if (!omits_servers) restore_names(file);
 }
 
 int set_names(const char *lines, const char *table) {

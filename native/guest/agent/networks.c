@@ -138,6 +138,12 @@ void take_packet(const uint8_t *packet, size_t bytes) {
   if (slot < device_count) (void)!write(devices[slot].fd, packet, bytes);
 }
 
+ssize_t take_waiting_packet(void *to, size_t room) {
+  ssize_t bytes = 0;
+  for (int slot = 0; slot < device_count && bytes <= 0; slot++) bytes = read(devices[slot].fd, to, room);
+  return bytes;
+}
+
 /* Without a host, packets wait in the queue of their device. */
 int poll_networks(struct pollfd *polled) {
   struct stream *one = device_count ? find_stream(stream_id) : 0;

@@ -1,16 +1,14 @@
 /* Gives a guest that continues from a snapshot new time, randomness and names. */
 #define _GNU_SOURCE
-#include "attachments.h"
+#include "cut-connections.h"
 #include "environment.h"
+#include "identity.h"
 #include "kill.h"
 #include "link.h"
-#include "name-files.h"
 #include "payload.h"
 #include "protocol.h"
 #include "reseed.h"
-#include <errno.h>
 #include <fcntl.h>
-#include <string.h>
 #include <sys/ioctl.h>
 #include <sys/timex.h>
 #include <time.h>
@@ -22,14 +20,6 @@ struct pool { int entropy_bits, bytes; uint8_t data[MAX_ENTROPY_BYTES]; };
 
 /* -1 outside of a guest. */
 static int random_fd = -1;
-
-static void write_identity(const char *name, const char *content) {
-  if (strchr(name, '/') || identity_fd < 0) return;
-  int fd = openat(identity_fd, name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-  if (fd < 0) return;
-  (void)!write(fd, content, strlen(content));
-  close(fd);
-}
 
 /* Early, because the guest's programs may change /dev. */
 void open_random(void) { random_fd = open("/dev/urandom", O_RDWR | O_CLOEXEC); }
@@ -49,7 +39,7 @@ void reseed(struct reader *from) {
   ioctl(random_fd, RNDRESEEDCRNG);
 }
 
-/* Seconds, nanoseconds, entropy, host name, then files by name and content. */
+/* Seconds, nanoseconds, entropy, then the identity. */
 void renew(struct reader from) {
   struct reader time = from;
   struct timespec now = {.tv_sec = read_u64(&time)};
@@ -57,15 +47,12 @@ void renew(struct reader from) {
   reseed(&from);
   if (is_in_guest && now.tv_sec > 0) clock_settime(CLOCK_REALTIME, &now);
   if (now.tv_sec > 0) advance_timeouts(now.tv_sec * 1000 + now.tv_nsec / 1000000);
-  char *name = read_text(&from);
-  if (*name && is_in_guest) sethostname(name, strlen(name));
-  for (uint32_t files = read_u32(&from); files > 0 && from.at < from.end; files--) {
-    char *file = read_text(&from), *content = read_text(&from);
-    write_identity(file, content);
-    if (!strcmp(file, "machine-id")) note_sandbox(content);
-    restore_names(file);
-  }
+  /* A paused guest continues as the same sandbox, and gets no names. */
+  int was_paused = from.at < from.end && !*from.at;
+  renew_identity(from);
   send_frame(DONE, 0, 0, 0);
+  /* Without a time, the guest has only been saved, and keeps running. */
+  if (is_in_guest && now.tv_sec > 0) link_write(), reset_cut_connections(was_paused);
 }
 
 void tell_time(uint32_t id) {

@@ -62,6 +62,7 @@ static int serve_request(const struct socket_request *request) {
     if (listener >= 0) close(listener);
   } else if (request->kind == END_OUTPUT_REQUEST) end_output(request->fd);
   else if (request->kind == CLOSE_REQUEST) close_connection(request->fd);
+  else if (request->kind == RESET_REQUEST) reset_connection(request->fd);
   else return 0;
   return 1;
 }

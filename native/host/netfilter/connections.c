@@ -81,6 +81,11 @@ void close_connection(int number) {
   else remove_connection(one);
 }
 
+void reset_connection(int number) {
+  struct connection *one = by_number[number];
+  if (one) reset_stream(one->server), remove_connection(one);
+}
+
 void close_connections(void) {
   for (int number = 0; all && number < MAX_CONNECTIONS; number++) close_connection(number);
   while (all) remove_connection(all);

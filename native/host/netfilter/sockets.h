@@ -65,6 +65,7 @@ void close_relay(struct relay *);
 int open_connection(int number, const uint8_t *address, uint16_t port, uint16_t *is_relayed);
 void end_output(int number);
 void close_connection(int number);
+void reset_connection(int number);
 void close_connections(void);
 
 /* broker.c */

@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 enum { OTHER, PLACEHOLDER, CONNECTION, RELAYED_CONNECTION };
-static uint8_t kinds[MAX_CONNECTIONS];
+static uint8_t kinds[MAX_CONNECTIONS], has_output_ended[MAX_CONNECTIONS];
 
 static int kind_of(int fd) { return fd >= 0 && fd < MAX_CONNECTIONS ? kinds[fd] : OTHER; }
 
@@ -59,7 +59,7 @@ int connect(int fd, const struct sockaddr *address, socklen_t length) {
   int is_relayed;
   if (is_disk_address(address, length)) return replace(fd, accept_disk_server());
   if (kind_of(fd) != PLACEHOLDER) return errno = EPERM, -1;
-  kinds[fd] = CONNECTION;
+  kinds[fd] = CONNECTION, has_output_ended[fd] = 0;
   if (replace_from_filter(fd, CONNECT_REQUEST, address, &is_relayed)) return -1;
   if (is_relayed) kinds[fd] = RELAYED_CONNECTION;
   return errno = EINPROGRESS, -1;
@@ -94,15 +94,20 @@ ssize_t recv(int fd, void *data, size_t bytes, int flags) {
 
 /* A Unix socket that is shut down in both directions would look as if the relay had hung up. */
 int shutdown(int fd, int how) {
+  if (kind_of(fd) >= CONNECTION && how != SHUT_RD) has_output_ended[fd] = 1;
   if (kind_of(fd) != RELAYED_CONNECTION) return syscall(SYS_shutdown, fd, how);
   if (how != SHUT_RD) notify_filter((struct socket_request){.kind = END_OUTPUT_REQUEST, .fd = fd});
   return 0;
 }
 
-/* The filter keeps a descriptor of each connection, with which it ends those that new rules deny. */
+/*
+ * The filter keeps a descriptor of each connection, with which it ends those that new rules deny.
+ * libslirp shuts a socket down for the guest's FIN, and only closes it for the guest's reset.
+ */
 int close(int fd) {
   int kind = kind_of(fd);
   if (kind != OTHER) kinds[fd] = OTHER;
-  if (kind >= CONNECTION) notify_filter((struct socket_request){.kind = CLOSE_REQUEST, .fd = fd});
+  if (kind >= CONNECTION)
+    notify_filter((struct socket_request){.kind = has_output_ended[fd] ? CLOSE_REQUEST : RESET_REQUEST, .fd = fd});
   return syscall(SYS_close, fd);
 }

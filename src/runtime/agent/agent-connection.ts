@@ -76,7 +76,10 @@ export interface Found {
 export interface GuestIdentity {
   readonly epochMs: number;
   readonly entropy: Uint8Array;
+  /** Blank for a guest that keeps its names. */
   readonly hostName: string;
+  /** A user has given the host name, which then replaces a name that a program has set. */
+  readonly isNameChosen?: boolean;
   /** Contents of the files that are the sandbox's own, such as `hosts`. */
   readonly files: Readonly<Record<string, string>>;
 }
@@ -472,7 +475,7 @@ export class AgentConnection implements Sender {
     this.#streams.delete(stream);
   }
 
-  renew({ epochMs, entropy, hostName, files }: GuestIdentity): void {
+  renew({ epochMs, entropy, hostName, isNameChosen = false, files }: GuestIdentity): void {
     const seconds = Math.floor(epochMs / 1_000);
     const nanoseconds = Math.round((epochMs - seconds * 1_000) * 1e6);
     const pairs = Object.entries(files);
@@ -481,7 +484,7 @@ export class AgentConnection implements Sender {
       0,
       encode(
         ...[BigInt(seconds), BigInt(nanoseconds), entropy.length, entropy, hostName],
-        ...[pairs.length, ...pairs.flat()],
+        ...[pairs.length, ...pairs.flat(), Number(isNameChosen)],
       ),
     );
   }

@@ -10,7 +10,7 @@ const COMMON_NAME = "sandbox";
 /** Longest part of a host name. */
 const NAME_LENGTH = 63;
 
-/** The files that `IDENTITY_FILES` of ../guest-init.ts names. */
+/** The files that `IDENTITY_FILES` of ../guest/guest-init.ts names. */
 function identityFiles(
   hostName: string,
   sandboxId: string,
@@ -58,6 +58,7 @@ export function createIdentity(
     epochMs: clock.now(),
     entropy: random.bytes(ENTROPY_BYTES),
     hostName,
+    isNameChosen: options.hostname !== undefined,
     files: identityFiles(hostName, sandboxId ?? "", options, subnet),
   };
 }

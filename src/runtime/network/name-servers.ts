@@ -70,7 +70,7 @@ export function listNameServers(
     if (!servers.has(forwarded)) servers.add(forwarded);
     else if (!isWithinAny(network, unreachable)) servers.add(address);
   }
-  // A sleeping sandbox keeps its file when it moves to a host with other servers.
+  // A paused sandbox keeps its file when it moves to a host with other servers.
   return [...servers.add(forwardedV4)].slice(0, MAX_SERVERS);
 }
 

@@ -5,7 +5,6 @@
 import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { noneIfMissing, type DriverSandbox, type GuestSpec } from "../../../domain/index.ts";
-import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { roundTiming, snapshotIds } from "../folders/snapshot-folders.ts";
 import { checkSandboxDisk } from "../folders/stopped-disk.ts";
@@ -22,7 +21,7 @@ import {
   type VmRecord,
   markOwnOrigin,
 } from "../folders/vm-folder.ts";
-import type { Initialization } from "../guests/initialization.ts";
+import type { Continuation, Initialization } from "../guests/initialization.ts";
 import type { PreparedVm, RestoreConfig } from "../hypervisor.ts";
 import { assertPausedState } from "../folders/snapshot-record.ts";
 import { fillFolder, initializeFrom } from "../starts/restore.ts";
@@ -56,6 +55,7 @@ export function resumeSandbox(
       dir: join(swap.dirs.own, PAUSED),
       failure: "could not be resumed, and is still paused",
       parked,
+      keepsNames: true,
       async prepare(dir: string) {
         const { layeredDisks, format } = vms.deps.hypervisor;
         // This check comes first, because it starts the repair of a damaged layer.
@@ -79,13 +79,11 @@ export function resumeSandbox(
   });
 }
 
-interface SavedState {
+interface SavedState extends Continuation {
   /** Folder of a snapshot that the record's `origin` describes. */
   readonly dir: string;
   /** Completes "sandbox ID …" in the message of a failure. */
   readonly failure: string;
-  /** The connection that the guest had when the state was saved. */
-  readonly parked?: AgentConnection | undefined;
   /** Called before the new VM starts, with its folder, which has the sandbox's log by then. */
   readonly prepare: (dir: string) => Promise<void>;
   /** Called before the swap, with the guest suspended. May let the guest run. */
@@ -124,16 +122,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     await state.prepare(dirs.next);
     signal.throwIfAborted();
     vm = await deps.launcher.prepare(config, dirs.next);
-    const initialization = initializeFrom(
-      deps,
-      vm,
-      config.snapshot,
-      { sandboxId, guest },
-      {
-        parked: state.parked,
-        keepsNames: resume.wake !== undefined,
-      },
-    );
+    const initialization = initializeFrom(deps, vm, config.snapshot, { sandboxId, guest }, state);
     await vm.load();
     signal.throwIfAborted();
     resume.wake?.freePorts();

@@ -13,6 +13,12 @@ import type { BootedVm } from "../hypervisor.ts";
 import type { LaunchedGuest, TemplateStart } from "./ready-guest.ts";
 import { saveReadyGuest, type Launch } from "./template-save.ts";
 
+/**
+ * KVM ignores a restored time stamp counter that is within a second of the new VM's own. The
+ * timers of a younger guest would fire up to a second late in each sandbox.
+ */
+const MIN_KVM_AGE_MS = 1_500;
+
 /** @throws AppError as `saveReadyGuest`, and guest_assets_missing */
 export async function bootTemplate(start: TemplateStart): Promise<DriverSnapshot> {
   assertBootable(start.assets);
@@ -30,6 +36,8 @@ async function boot(attempt: BootAttempt, ...[start, place]: Parameters<Launch>)
   const config = { templateId, guest, assets, rootfsPath, disk, maxSize, volumeCount, isBase };
   const { isVerbose } = attempt;
   const vm = await start.launcher.boot({ ...config, ...drives, isVerbose }, dir, start.signal);
+  const mayBeSavedAt =
+    start.clock.monotonic() + (versions.extra["accelerator"] === "kvm" ? MIN_KVM_AGE_MS : 0);
   return {
     vm,
     versions,
@@ -42,7 +50,11 @@ async function boot(attempt: BootAttempt, ...[start, place]: Parameters<Launch>)
       return attempt.watch(vm.process, check());
     },
     parkDrives: (connection) => parkAll(start, vm, connection),
-    save: (hold, _connection, signal) => vm.saveInPlace(hold, signal),
+    async save(hold, _connection, signal) {
+      const waitMs = mayBeSavedAt - start.clock.monotonic();
+      if (waitMs > 0) await start.clock.sleep(waitMs, { signal });
+      return vm.saveInPlace(hold, signal);
+    },
     finish: () => finishMemory(start, dir),
   } satisfies LaunchedGuest;
 }
