@@ -80,6 +80,9 @@ const PYTHON_CLIENTS = [
 ].map((name) => `python3-${name}`);
 
 function checkMachine({ qemu: { program }, machine }) {
+  const about = execFileSync(program, ["--version"], { encoding: "utf8" });
+  if (/version ([1-6]\.|7\.[01]\.)/.test(about))
+    throw new Error(`${program} is too old: install QEMU 7.2 or newer, or ${CONTAINER_ADVICE}`);
   const machines = execFileSync(program, ["-machine", "help"], { encoding: "utf8" });
   if (machines.includes(`\n${machine} `)) return;
   throw new Error(

@@ -1,6 +1,7 @@
 /** Records how a daemon was started, so that a command can start that daemon again. */
+import { existsSync } from "node:fs";
 import { readFile, readlink, stat } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { z } from "zod";
 import type { CliIo } from "../../client/api/io.ts";
 import { replaceFile } from "../../system/durable.ts";
@@ -15,6 +16,9 @@ const SETTING =
 const maybeSecret = (name: string, value: string): boolean =>
   /^AWS_|_(HEADERS|PASSWORD|SECRET|TOKEN|KEY)$/i.test(name) ||
   (!value.startsWith("/") && value.includes("@"));
+
+/** The flags with a path that decides how guests run. */
+const PATH_FLAGS = ["config", "guestDir"];
 
 const recordSchema = z.object({
   pid: z.number(),
@@ -74,6 +78,21 @@ export async function readStartRecord(dataDir: string): Promise<StartRecord | un
   } catch {
     return undefined;
   }
+}
+
+/** Returns the start of the folder's daemon while that daemon runs, without its secrets. */
+export async function readRunningStart(dataDir: string): Promise<DaemonStart | undefined> {
+  const record = await readStartRecord(dataDir);
+  if (record === undefined || !existsSync(`/proc/${record.pid}`)) return undefined;
+  const paths = PATH_FLAGS.flatMap((name) => {
+    const path = record.flags[name];
+    return path === undefined ? [] : [[name, resolve(record.cwd, path)] as const];
+  });
+  const variables = Object.entries(record.variables).flatMap(([name, value]) =>
+    value === null ? [] : [[name, value] as const],
+  );
+  const flags = { ...record.flags, ...Object.fromEntries(paths) };
+  return { flags, env: Object.fromEntries(variables) };
 }
 
 /** The recorded start, or the reason why this process cannot repeat it. */

@@ -1,4 +1,5 @@
 /** Problems that need an operator: each with its cause and the next step. */
+import { CONTAINER_ADVICE } from "../base/host-support.ts";
 import { nodeCapabilities } from "../guest/driver/capabilities.ts";
 import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts";
 import type { TemplateCompatMatrix } from "./compat-matrix.ts";
@@ -169,8 +170,6 @@ export const driverAdvice = (driver: string): string =>
     ? "install what is missing, and the node recovers by itself; if this host is to run no more " +
       'guests, delete its sandboxes and set driver = "rootfs"'
     : "repair its executable, then check it with `templatecenter runtime check`";
-
-export const CONTAINER_ADVICE = "run templatecenter in a container (docs/operate/container.md)";
 
 /** @param detail why the node has no QEMU driver; only that node knows its distribution */
 export const missingDriverAdvice = (detail: string): string =>

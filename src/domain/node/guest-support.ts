@@ -18,6 +18,10 @@ const supportSchema = z.looseObject({
     .number()
     .optional()
     .describe("the widest physical addresses that the node can give to amd64 guests"),
+  scales_tsc: z
+    .boolean()
+    .optional()
+    .describe("the node can give guests a time stamp counter of any frequency"),
   min_memory_mib: z
     .number()
     .optional()

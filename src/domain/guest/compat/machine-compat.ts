@@ -14,6 +14,13 @@ const toVendor = (identity: string): string => identity.split("/")[0] ?? "";
 /** On arm64, `cpu_identity` ends in a digest that changes when the kernel names another feature. */
 const toArmPart = (identity: string): string => identity.replace(/ [0-9a-f]{16}$/, "");
 
+/** About 1 % of a counter's frequency. Nominal frequencies are multiples of it. */
+const TSC_STEP_MHZ = 25;
+
+/** Rounds a measured frequency, so that equal hosts have equal versions. */
+export const formatTscMhz = (khz: number): string =>
+  String(Math.round(khz / 1_000 / TSC_STEP_MHZ) * TSC_STEP_MHZ);
+
 function describeFeatures(missing: readonly string[]): string | undefined {
   if (missing.length === 0) return undefined;
   return `the processor feature${missing.length > 1 ? "s" : ""} ${missing.join(", ")}`;
@@ -47,6 +54,11 @@ export function findMachineNeed(
       if (/^[1-9]\d$/.test(was) && Number(was) <= Number(offered)) return undefined;
       return `physical addresses of ${was} bits instead of ${offered}`;
     }
+    // A guest learns the frequency only at its boot. Equal hosts may round to neighbouring steps.
+    case "tsc_mhz":
+      return support.scales_tsc === true || Math.abs(Number(was) - Number(is)) <= TSC_STEP_MHZ
+        ? undefined
+        : `a time stamp counter of ${was} MHz instead of ${is}`;
     case "cpu_identity":
       // `arm_features` is compared instead of the digest, and KVM checks the rest at the load.
       if (support.arm_features !== undefined && toArmPart(was) === toArmPart(is)) return undefined;
@@ -75,6 +87,7 @@ export const toMachineKey = (extra: Extra = {}): string =>
           extra["cpu_identity"],
           extra["cpu_features"],
           extra["cpu_address_bits"],
+          extra["tsc_mhz"],
           ...[extra[SUBNET_VERSION]].filter(
             (subnet) => subnet !== undefined && subnet !== DEFAULT_GUEST_SUBNET,
           ),

@@ -30,7 +30,7 @@ const HOST_MODELS = ["max", "host"];
 /** The versions of a guest that describe its processor. A guest may lack any of them. */
 export const CPU_VERSIONS = [
   ...["cpu_identity", "cpu_features", "cpu_address_bits", "cpu_counters"],
-  ...["arm_revision", "arm_features"],
+  ...["tsc_mhz", "arm_revision", "arm_features", "arm_steal_time"],
 ];
 type GuestCpu = Readonly<Record<string, string>>;
 
@@ -78,6 +78,8 @@ export function describeGuestCpu(
     ...(arm !== undefined && {
       arm_revision: arm.revision,
       arm_features: ARM_FEATURES.format(arm.features, MAX_VERSION_LENGTH),
+      // KVM counts it in a block of memory that no save of a running guest has.
+      arm_steal_time: "off",
     }),
   };
 }
@@ -111,10 +113,11 @@ const toAddressOptions = (bits: number, accelerator: Accelerator): string[] =>
  */
 export function toCpuArgument(
   model: string,
-  { cpu_identity, cpu_features, cpu_address_bits: bits, cpu_counters }: GuestCpu,
+  { cpu_identity, cpu_features, cpu_address_bits: bits, cpu_counters, arm_steal_time }: GuestCpu,
   host: HostCpu,
   accelerator: Accelerator,
 ): string {
+  if (arm_steal_time === "off") return `${model},kvm-steal-time=off`;
   if (cpu_features === undefined || host.offered.length === 0) return model;
   const wanted = new Set(parseCpuFeatures(cpu_features));
   for (const name of listDispensable(host, accelerator))

@@ -6,6 +6,7 @@ import {
   describeArchitecture,
   findMachineNeed,
   formatCpuFeatures,
+  formatTscMhz,
   getArchitecture,
 } from "../../../domain/index.ts";
 import {
@@ -24,6 +25,9 @@ type Extra = Readonly<Record<string, string>>;
 /** A restore checks these. Whether QEMU's release fits is decided by the load itself. */
 const CHECKED = ["machine", "accelerator", ...CPU_VERSIONS];
 
+/** The flags of AMD's and Intel's processors with which KVM gives a guest any frequency. */
+const SCALES_TSC = /\btsc_scal(e|ing)\b/;
+
 export class GuestVersions {
   /** As the node's fact has them. */
   readonly published: Extra;
@@ -40,11 +44,12 @@ export class GuestVersions {
       readonly cpuinfo: string;
       readonly architecture?: string;
     },
-    chosen: Pick<Chosen, "accelerator" | "cpu">,
+    chosen: Pick<Chosen, "accelerator" | "cpu"> & Partial<Pick<Chosen, "tscKhz">>,
     isNested: boolean,
   ) {
     const { accelerator, cpu } = chosen;
     const isKvm = accelerator === "kvm";
+    const tscKhz = isKvm ? cpu.tsc_khz : chosen.tscKhz;
     this.#chosen = chosen;
     this.ofBoot = {
       qemu_version: qemu.qemuVersion,
@@ -55,6 +60,7 @@ export class GuestVersions {
         ? { guest_cpu: cpu.digest }
         : { cpu_model: `${cpu.model} of QEMU ${qemu.qemuVersion}` }),
       ...describeGuestCpu(cpu, accelerator, isNested),
+      ...(tscKhz !== undefined && { tsc_mhz: formatTscMhz(tscKhz) }),
     };
     this.published = {
       ...this.ofBoot,
@@ -64,6 +70,7 @@ export class GuestVersions {
       cpu_features: formatCpuFeatures(listAccepted(cpu, accelerator)),
       ...(cpu.arm !== undefined && { arm_features: ARM_FEATURES.format(cpu.arm.features) }),
       ...(cpu.address_bits !== undefined && { cpu_address_bits: cpu.address_bits }),
+      ...(isKvm && SCALES_TSC.test(qemu.cpuinfo) && { scales_tsc: true }),
       cpu_models: cpu.models,
       unloadable_qemu: [],
     };

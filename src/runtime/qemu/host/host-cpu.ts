@@ -44,6 +44,8 @@ export const hostCpuSchema = z.object({
   digest: z.string(),
   /** Width of the widest physical addresses that an amd64 guest can get. */
   address_bits: z.number().optional(),
+  /** With KVM, the frequency of an amd64 guest's time stamp counter. */
+  tsc_khz: z.number().optional(),
   /** The processor that arm64 guests get with KVM. */
   arm: z.object({ revision: z.string(), features: names }).optional(),
   /** With `enforce`, QEMU refuses even the features that it has listed for this host. */
@@ -188,6 +190,7 @@ async function describeHost(query: Query, model: string): Promise<HostCpu> {
     listEnabled(await expandModel(query, "max")),
     ...models.map((model) => model.features),
   ];
+  const tscHz = await read<number>("tsc-frequency");
   const described = JSON.stringify([DIGESTED.map((name) => properties[name]), requested]);
   return {
     model,
@@ -200,6 +203,7 @@ async function describeHost(query: Query, model: string): Promise<HostCpu> {
     offered: [...new Set(all.flat())].filter((name) => !unavailable.includes(name)),
     models: models.slice(0, MAX_CPU_MODELS).map(({ name }) => name),
     address_bits: await read<number>("phys-bits"),
+    ...(tscHz > 0 && { tsc_khz: tscHz / 1_000 }),
     digest: `${model} ${createHash("sha256").update(described).digest("hex").slice(0, 16)}`,
   };
 }

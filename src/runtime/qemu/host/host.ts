@@ -18,7 +18,9 @@ import {
   MIN_GUEST_MEMORY_MIB,
   backoffMs,
   describeArchitecture,
+  describeOldQemu,
   errorText,
+  isOlderQemu,
 } from "../../../domain/index.ts";
 import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { readGuestAssets, type GuestAssets } from "../../guest/guest-assets.ts";
@@ -99,6 +101,8 @@ async function checkProgram(program: string, architecture: string): Promise<stri
   const [about, machines] = await Promise.all([run("--version"), run("-machine", "help")]);
   const version = /version (\S+)/.exec(about.stdout)?.[1];
   if (about.failed || version === undefined) throw await toError("cannot be run");
+  if (isOlderQemu(version))
+    throw new AppError("driver_unavailable", describeOldQemu(program, version));
   const { machine } = describeArchitecture(architecture);
   // A listing that has failed, as on an overloaded host, proves nothing.
   if (!machines.failed && !machines.stdout.includes(`\n${machine} `))

@@ -34,7 +34,7 @@ export const toResultFile = (name: string, architecture: string): string =>
   architecture === HOST_ARCHITECTURE ? name : name.replace(".", `-${architecture}.`);
 
 /** Raise it when `HostCpu` changes. The processor of a result with another format is read again. */
-const FORMAT = 2;
+const FORMAT = 3;
 /** A problem may quote QEMU's output, and must fit into the node's fact. */
 export const MAX_PROBLEM_LENGTH = 1_000;
 
