@@ -351,7 +351,10 @@ describe("a request", () => {
     const gone = await send(1, "POST /sandboxes/sb-none/connect", { timeout: 5 });
     expect(gone).toMatchObject({ status: 404, body: { code: 404 } });
     const route = await send(0, "GET /v9/marvels");
-    expect(route.body).toMatchObject({ code: 404, message: "GET /v9/marvels is not served here" });
+    expect(route.body).toMatchObject({
+      code: 501,
+      message: "GET /v9/marvels is not implemented here",
+    });
     await pair.node(0).says("e2b-python-sdk/2.34.0");
   });
 

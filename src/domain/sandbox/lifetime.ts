@@ -54,6 +54,7 @@ export function findDeletionAt(info: SandboxInfo): string | undefined {
   const sinceMs = Math.max(
     Date.parse(since),
     Date.parse(recovered?.at ?? since),
+    Date.parse(info.delete_after_set_at ?? since),
     resumedAtMs(info),
   );
   return endAfter(sinceMs, delete_after_s);

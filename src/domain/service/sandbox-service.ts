@@ -146,6 +146,8 @@ export interface SandboxService {
   changeSettings(id: string, settings: SandboxSettings): Promise<SandboxInfo>;
   /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
   setTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
+  /** Replaces `delete_after_s`, which counts from now at the earliest. @throws AppError sandbox_not_found */
+  setDeleteAfter(id: string, seconds: number | undefined): Promise<SandboxInfo>;
   /**
    * Changes the rules for what a running sandbox may reach. A request without any field removes
    * the rules.

@@ -258,6 +258,18 @@ const setTimeout = onSandbox({
   },
 });
 
+const setPausedRetention = onSandbox({
+  name: "set paused retention",
+  weight: 2,
+  routes: ["PUT /e2b/sandboxes/{id}/paused-retention"],
+  isRepeatable: true,
+  plan: (_sandbox, { route }) => ({
+    body: { pausedRetentionSeconds: LONG_TIMEOUT_S },
+    refusals: (sandbox) => refuseStopped(sandbox, route),
+    apply: () => undefined,
+  }),
+});
+
 const timeOut: Operation = {
   name: "time out",
   weight: 3,
@@ -334,7 +346,7 @@ export const SANDBOX_OPERATIONS = [
   ...[deleteSandbox, pauseSandbox, resumeSandbox, stopSandbox, startSandbox],
   defineMove("move sandbox", 25, false),
   defineMove("move sharing sandbox", 10, true),
-  ...[resizeSandbox, setNetwork, setTimeout, timeOut, fallAsleep],
+  ...[resizeSandbox, setNetwork, setPausedRetention, setTimeout, timeOut, fallAsleep],
   definePause("pause without memory", 2, false),
   defineResume("resume with a boot", 2, true, [RESUME]),
 ];

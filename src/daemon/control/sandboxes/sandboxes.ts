@@ -63,7 +63,13 @@ import { isSignedWith, type SignedFile } from "./access/signed-files.ts";
 import { keepStandby } from "./pools/standby.ts";
 import { StartSlots } from "./admission/start-slots.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./operations/start.ts";
-import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./background/timeouts.ts";
+import {
+  applyLimits,
+  changeDeleteAfter,
+  changeTimeout,
+  watchDeadlines,
+  withIdleEnd,
+} from "./background/timeouts.ts";
 import { watchPolicies } from "./operations/sandbox-policy.ts";
 import { SandboxSuspension } from "./background/suspension.ts";
 
@@ -87,6 +93,7 @@ export class Sandboxes {
   /** The methods of `SandboxService` that change one sandbox. The service offers all of them. */
   readonly lifecycle = {
     setTimeout: this.#locked("update", changeTimeout),
+    setDeleteAfter: this.#locked("update", changeDeleteAfter),
     pause: this.#locked("pause", pauseSandbox),
     resume: this.#used("resume", resumeSandbox),
     resize: this.#awake("resize", resizeSandbox),

@@ -12,7 +12,6 @@ import type { AppContext } from "../kit/ports.ts";
 const DEFAULTS = new Map<string, readonly unknown[]>([
   ["mcp", [{}]],
   ["iam", [{}, { tokens: {} }]],
-  ["requireHealthyGuest", [false]],
   ["randomizedPlaceholder", [false]],
 ]);
 

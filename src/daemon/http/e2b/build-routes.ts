@@ -37,6 +37,7 @@ import {
   toTagName,
   toValidTagName,
 } from "./names.ts";
+import { sizeSchema } from "./sizes.ts";
 import { parseTag } from "./tag-routes.ts";
 import { findTemplate } from "./templates.ts";
 import { assertNotSuspended } from "../kit/callers.ts";
@@ -52,6 +53,9 @@ const reserveSchema = z.object({
   tags: z.array(z.string().max(128)).max(32).optional(),
   cpuCount: z.number().int().min(1).max(1_024).optional(),
   memoryMB: z.number().int().min(1).optional(),
+  /** These ask for nothing, because each start may choose any size. */
+  maxCpuCount: sizeSchema.shape.cpuCount,
+  maxMemoryMB: sizeSchema.shape.memoryMB,
   minFreeDiskMb: z.number().int().min(1).optional(),
   teamID: z.string().optional(),
 });

@@ -14,6 +14,7 @@ import {
 } from "../../../domain/index.ts";
 import { notOffered, rejectUnknownFields } from "./body.ts";
 import { egressFieldsSchema, listOpenedHosts, toEgressRules } from "./egress.ts";
+import { sizeSchema, toSizeFields } from "./sizes.ts";
 
 /** Timeout of a sandbox whose client sets none. */
 export const DEFAULT_TIMEOUT_S = 300;
@@ -33,7 +34,10 @@ const networkSchema = z.looseObject({
   httpsPorts: portFields.https_ports.nullish(),
 });
 
+export const pausedRetentionSchema = sandboxTimeoutS.min(1).optional();
+
 export const createSchema = z.object({
+  ...sizeSchema.shape,
   templateID: z.string().min(1).max(256),
   timeout: sandboxTimeoutS.optional(),
   metadata: z.record(z.string().max(256), z.string().max(4_096)).optional(),
@@ -42,6 +46,7 @@ export const createSchema = z.object({
   envs: environmentSchema.optional(),
   autoPause: z.boolean().optional(),
   autoPauseMemory: z.boolean().optional(),
+  pausedRetentionSeconds: pausedRetentionSchema,
   autoResume: z.looseObject({ enabled: z.boolean() }).optional(),
   allow_internet_access: z.boolean().optional(),
   network: networkSchema.optional(),
@@ -101,7 +106,9 @@ export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRe
   const resumes = body.autoResume?.enabled === true;
   return {
     template_id: templateId,
+    ...toSizeFields(body),
     timeout_s: timeoutS,
+    ...(body.pausedRetentionSeconds && { delete_after_s: body.pausedRetentionSeconds }),
     on_timeout: autoPause ? "pause" : "stop",
     auto_resume: resumes,
     ...(resumes ? { auto_resume_timeout_s: Math.max(timeoutS, MIN_AUTO_RESUME_TIMEOUT_S) } : {}),

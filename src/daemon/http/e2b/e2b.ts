@@ -68,7 +68,7 @@ const describeClient = (c: AppContext): string =>
 /** Reports whether the response is for one of E2B's clients, which may have a wrong path. */
 export const isForE2b = (c: AppContext): boolean => isE2bPath(c.req.path) || isE2bClient(c);
 
-/** Responds with 404 for a route that is not served, which an SDK may still call. */
+/** An SDK would take a 404 for the news that its sandbox or template is gone. */
 export function unknownRouteResponse(c: AppContext, log: Log): Response {
   const { method, path } = c.req;
   log.warn("a client of E2B asked for a route that is not served", {
@@ -78,7 +78,7 @@ export function unknownRouteResponse(c: AppContext, log: Log): Response {
     sdk_version: c.req.header("package_version"),
   });
   const route = `${method} ${path.replace(BASE, "")}`;
-  const error = new AppError("not_found", `${route} is not served here`);
+  const error = new AppError("not_implemented", `${route} is not implemented here`);
   c.set("failure", error);
   return e2bErrorResponse(error);
 }

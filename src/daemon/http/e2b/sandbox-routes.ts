@@ -6,6 +6,7 @@ import {
   assertMayWorkIn,
   isErrorCode,
   sandboxTimeoutS,
+  withTimeLimit,
   type ResumedSandbox,
   type ResumeSandboxRequest,
   type SandboxInfo,
@@ -19,12 +20,14 @@ import {
   createSchema,
   DEFAULT_TIMEOUT_S,
   UNVERSIONED_TIMEOUT_S,
+  pausedRetentionSchema,
   toRunRequest,
 } from "./create-request.ts";
 import { toE2bError } from "./error-response.ts";
 import { toNetworkUpdate, updateNetworkSchema } from "./network-update.ts";
 import { pageHeaders, apiVersion, type E2bDeps, type E2bRoute } from "./route.ts";
 import { listSandboxes } from "./sandbox-list.ts";
+import { sizeSchema, toResize } from "./sizes.ts";
 import { assertNetworkRules, startOnce } from "./start.ts";
 import { findTemplate } from "./templates.ts";
 import { infoView, sandboxView } from "./views.ts";
@@ -149,16 +152,48 @@ const connect = (path: string): E2bRoute => ({
   ownership: "sandbox",
   async handle(deps, c) {
     const schema = z.object({ timeout: sandboxTimeoutS.default(DEFAULT_TIMEOUT_S), memory });
-    const body = await readE2bBody(c, schema.extend({ autoPause: z.boolean().optional() }));
-    const { on_timeout } = sandboxFor(deps, c);
-    if (body.autoPause === true && on_timeout !== "pause") {
+    const more = { ...sizeSchema.shape, autoPause: z.boolean().optional() };
+    const body = await readE2bBody(c, schema.extend(more));
+    const before = sandboxFor(deps, c);
+    if (body.autoPause === true && before.on_timeout !== "pause") {
       throw notOffered("autoPause", "can only be chosen when the sandbox is created");
     }
     const request = { timeout_s: body.timeout, boot: body.memory === false };
-    const done = await resumeMonitored(deps, c, request);
-    return json(await sandboxView(c, done.sandbox, deps), done.resumed ? 201 : 200);
+    const size = toResize(before, body);
+    const { sandbox, resumed } = await resumeMonitored(deps, c, request);
+    const sized =
+      resumed && size !== undefined
+        ? await deps.services.sandboxes.resize(sandbox.sandbox_id, size, callContext(c))
+        : sandbox;
+    return json(await sandboxView(c, sized, deps), resumed ? 201 : 200);
   },
 });
+
+/** As long as a snapshot waits for the agent. */
+const AGENT_RESPONSE_MS = 8_000;
+
+/** @throws AppError sandbox_unavailable if a guest that runs does not respond */
+async function assertResponds({ guests, clock }: E2bDeps, sandbox: SandboxInfo): Promise<void> {
+  const { sandbox_id: id, status, asleep_since } = sandbox;
+  if (status !== "RUNNING" || asleep_since !== undefined) return;
+  const response = guests.access(id).then((guest) => guest.measure());
+  if ((await withTimeLimit(response, { clock, ms: AGENT_RESPONSE_MS })) !== undefined) return;
+  throw new AppError("sandbox_unavailable", `sandbox ${id} does not respond, and keeps running`);
+}
+
+const setPausedRetention: E2bRoute = {
+  method: "put",
+  path: "/sandboxes/{id}/paused-retention",
+  role: "use",
+  target: "sandbox",
+  ownership: "sandbox",
+  async handle(deps, c) {
+    const body = await readE2bBody(c, z.object({ pausedRetentionSeconds: pausedRetentionSchema }));
+    const { sandbox_id } = sandboxFor(deps, c);
+    await deps.services.sandboxes.setDeleteAfter(sandbox_id, body.pausedRetentionSeconds);
+    return empty();
+  },
+};
 
 const pause: E2bRoute = {
   method: "post",
@@ -167,8 +202,11 @@ const pause: E2bRoute = {
   target: "sandbox",
   ownership: "sandbox",
   async handle(deps, c) {
-    const body = await readE2bBody(c, z.object({ memory }));
-    const { sandbox_id } = sandboxFor(deps, c);
+    const requireHealthyGuest = z.boolean().optional();
+    const body = await readE2bBody(c, z.object({ memory, requireHealthyGuest }));
+    const sandbox = sandboxFor(deps, c);
+    const { sandbox_id } = sandbox;
+    if (body.requireHealthyGuest === true) await assertResponds(deps, sandbox);
     const mode = body.memory === false ? "filesystem" : "full";
     await deps.services.sandboxes.pause(sandbox_id, { mode }, callContext(c));
     return empty();
@@ -222,7 +260,7 @@ const network: E2bRoute = {
 };
 
 export const sandboxRoutes: readonly E2bRoute[] = [
-  ...[create, list, info, kill, setTimeout, refresh, pause, fork, network],
+  ...[create, list, info, kill, setTimeout, refresh, pause, setPausedRetention, fork, network],
   connect("/sandboxes/{id}/connect"),
   connect("/sandboxes/{id}/resume"),
 ];

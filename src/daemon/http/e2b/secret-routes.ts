@@ -15,6 +15,8 @@ const route = { ...all, path: "/secrets/{name}" } as const;
 const secretView = (secret: SecretInfo) => ({
   secretID: secret.secret_id,
   name: secret.name.toLowerCase(),
+  placeholder: `\${e2b.secrets.${secret.name.toLowerCase()}}`,
+  randomizedPlaceholder: false,
   currentVersion: secret.version,
   metadata: secret.labels,
   createdAt: secret.created_at,

@@ -51,6 +51,8 @@ const CLIENT_NAMES = {
   labels: "metadata",
   env: "envVars",
   volumes: "volumeMounts",
+  cpus: "cpuCount",
+  memory: "memoryMB",
   timeout_s: "timeout",
   idle_timeout_s: "timeout",
   egress: "network",

@@ -94,7 +94,7 @@ function* listStoredTags({ tags }: Services): Generator<TagRecord> {
 }
 
 /** The tags of the request's template that point to an existing template, by their short names. */
-function findTags(services: Services, text: string): Map<string, TagRecord> {
+export function findTags(services: Services, text: string): Map<string, TagRecord> {
   const base = findBaseName(services, text);
   const dashed = toDashedName({ name: base, tag: DEFAULT_TAG });
   const exact: [string, TagRecord | undefined][] = [];
@@ -125,7 +125,7 @@ export function listMeantTags(services: Services, text: string): string[] {
     .map(([, { name }]) => name);
 }
 
-function findBuildEnd({ jobs }: Services, jobId: string): string | null {
+export function findBuildEnd({ jobs }: Services, jobId: string): string | null {
   try {
     return jobs.get(jobId).ended_at ?? null;
   } catch (error) {
@@ -148,7 +148,7 @@ const readLimit = (c: AppContext, name: string, usual: number): number =>
   Math.min(Math.max(1, readCount(c, name) ?? usual), MAX_PAGE);
 
 /** The cursor is the key of the page's last item. @throws AppError invalid_request */
-function pageAfter<T>(
+export function pageAfter<T>(
   items: readonly T[],
   keyOf: (item: T) => string,
   { cursor, limit }: { readonly cursor: string | undefined; readonly limit: number },

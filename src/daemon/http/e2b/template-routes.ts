@@ -2,7 +2,6 @@
 import { z } from "zod";
 import {
   isAppError,
-  isShared,
   qualifiedName,
   splitName,
   type Services,
@@ -15,6 +14,7 @@ import { readPages, wholeList } from "../kit/whole-list.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
 import { readE2bBody, notOffered } from "./body.ts";
+import { buildView, listBuilds } from "./build-list.ts";
 import { cubeDetail } from "./cube-views.ts";
 import { currentName } from "./names.ts";
 import { readPage } from "./query.ts";
@@ -22,6 +22,7 @@ import { isE2bClient, pageHeaders, apiVersion, type E2bRoute } from "./route.ts"
 import {
   toDisplayName,
   findTemplate,
+  isDefaultTemplate,
   snapshotView,
   snapshotsNamed,
   templateView,
@@ -99,10 +100,9 @@ const listTemplates: E2bRoute = {
 
 function detailView(services: Services, found: TemplateInfo) {
   const view = templateView(services, found, ENVD_VERSION);
-  const { buildID, cpuCount, memoryMB, diskSizeMB, createdAt, updatedAt, buildStatus } = view;
-  const sizes = { cpuCount, memoryMB, diskSizeMB, envdVersion: ENVD_VERSION };
-  const build = { buildID, ...sizes, createdAt, updatedAt, status: buildStatus };
-  return { ...view, ...cubeDetail(services, found), builds: [build] };
+  const build = buildView(services, found);
+  const defaultBuild = build.status === "ready" ? build : undefined;
+  return { ...view, ...cubeDetail(services, found), builds: [build], defaultBuild };
 }
 
 const template: E2bRoute = {
@@ -216,7 +216,6 @@ const publish: E2bRoute = {
   },
 };
 
-/** The operator's templates that every project may run. */
 const listDefaults: E2bRoute = {
   method: "get",
   path: "/default-templates",
@@ -226,12 +225,7 @@ const listDefaults: E2bRoute = {
   handle({ services }) {
     const pages = readPages((request) => {
       const page = services.templates.list({ kind: "template", ...request });
-      return {
-        ...page,
-        items: page.items.filter(
-          (template) => template.project === undefined && isShared(template),
-        ),
-      };
+      return { ...page, items: page.items.filter(isDefaultTemplate) };
     });
     return wholeList(pages, (page) => templateView(services, page, ENVD_VERSION));
   },
@@ -253,5 +247,5 @@ const teams: E2bRoute = {
 
 export const templateRoutes: readonly E2bRoute[] = [
   ...[createSnapshot, listSnapshots, listTemplates, alias, template, remove, teams],
-  ...[publish, rename, listDefaults],
+  ...[publish, rename, listDefaults, listBuilds],
 ];

@@ -1,5 +1,6 @@
 /** Finds templates and snapshots for E2B's clients, and shows them in their form. */
 import {
+  isShared,
   splitName,
   toGuestSpec,
   type Services,
@@ -98,6 +99,10 @@ const BUILD_STATUS: Readonly<Record<string, string>> = {
   FAILED: "error",
 };
 
+/** The operator's templates that every project may run. */
+export const isDefaultTemplate = (template: TemplateInfo): boolean =>
+  template.project === undefined && isShared(template);
+
 export function templateView(services: Services, template: TemplateInfo, envdVersion: string) {
   const { template_id, created_at, updated_at, status, job_id } = template;
   const name = currentName(services, template);
@@ -108,6 +113,7 @@ export function templateView(services: Services, template: TemplateInfo, envdVer
     names,
     aliases: names,
     public: template.shared === true,
+    isDefault: isDefaultTemplate(template),
     ...guestSizes(services, template_id),
     diskSizeMB: diskSizeMb(template),
     createdAt: created_at,

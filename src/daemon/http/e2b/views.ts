@@ -1,5 +1,10 @@
 /** Sandboxes as E2B's clients see them. */
-import type { Services, SandboxInfo, TemplateInfo } from "../../../domain/index.ts";
+import {
+  findDeadline,
+  type Services,
+  type SandboxInfo,
+  type TemplateInfo,
+} from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { egressView } from "./egress.ts";
 import { sandboxDomain } from "./host.ts";
@@ -35,6 +40,8 @@ export async function sandboxView(c: AppContext, sandbox: SandboxInfo, deps: E2b
     templateID: template_id,
     ...aliasField(deps.services, findExisting(deps.services, template_id)),
     clientID: node_id,
+    cpuCount: sandbox.cpu_count,
+    memoryMB: sandbox.memory_mib,
     envdVersion: ENVD_VERSION,
     envdAccessToken: envd,
     domain: sandboxDomain(c),
@@ -56,8 +63,12 @@ export function infoView(services: Services, sandbox: SandboxInfo) {
     ...(status === "PAUSED" ? { pauseMode: sandbox.pause_mode ?? "full" } : {}),
     startedAt: sandbox.created_at,
     endAt: sandbox.end_at ?? sandbox.paused_at ?? NO_END,
+    pausedRetentionSeconds: sandbox.delete_after_s ?? null,
+    expiresAt: (status === "PAUSED" ? findDeadline(sandbox) : undefined) ?? null,
     cpuCount: sandbox.cpu_count ?? 1,
     memoryMB: sandbox.memory_mib ?? 0,
+    maxCpuCount: sandbox.max_cpu_count,
+    maxMemoryMB: sandbox.max_memory_mib,
     diskSizeMB: template === undefined ? 0 : diskSizeMb(template),
     envdVersion: ENVD_VERSION,
     metadata: sandbox.labels,

@@ -43,6 +43,7 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     move: async (id, ...rest) => sandboxes.move(own(id), ...rest),
     changeSettings: async (id, ...rest) => sandboxes.changeSettings(own(id), ...rest),
     setTimeout: async (id, ...rest) => sandboxes.setTimeout(own(id), ...rest),
+    setDeleteAfter: async (id, ...rest) => sandboxes.setDeleteAfter(own(id), ...rest),
     setEgress: async (id, ...rest) => sandboxes.setEgress(own(id), ...rest),
     changeEgress: async (id, ...rest) => sandboxes.changeEgress(own(id), ...rest),
     checkRequest: async (id, ...rest) => sandboxes.checkRequest(own(id), ...rest),

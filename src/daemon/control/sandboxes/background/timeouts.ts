@@ -76,6 +76,18 @@ export async function changeTimeout(
   return withIdleEnd(context, sandbox, changed);
 }
 
+export function changeDeleteAfter(
+  { clock }: SandboxContext,
+  sandbox: Sandbox,
+  seconds: number | undefined,
+): Promise<SandboxInfo> {
+  const delete_after_set_at = seconds === undefined ? undefined : timestampNow(clock);
+  return sandbox.commit({
+    type: "update",
+    fields: { delete_after_s: seconds, delete_after_set_at },
+  });
+}
+
 /** Gives the sandboxes of projects the deadlines that follow from the current limits. */
 export async function applyLimits({ registry, admission, clock }: SandboxContext): Promise<void> {
   for (const sandbox of registry.listed()) {

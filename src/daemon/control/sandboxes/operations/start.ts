@@ -4,6 +4,7 @@ import {
   AppError,
   architectureField,
   assertCapability,
+  assertFoldersServed,
   assertNoDurableSharing,
   assertNoProblems,
   assertSandboxSizes,
@@ -316,7 +317,8 @@ export async function forkSandbox(
   request: ForkOrder,
   signal: AbortSignal,
 ): Promise<ForkedSandbox[]> {
-  const { info } = original.requireRunning();
+  const { info, spec } = original.requireRunning();
+  if (request.serves_folders !== true) assertFoldersServed("fork", { ...spec, id: original.id });
   const start = (mounts: readonly SandboxMount[][]) =>
     startCopies(context, original, { ...request, mounts }, signal);
   if (info.mounts !== undefined && request.withVolumes !== undefined)
