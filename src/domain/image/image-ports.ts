@@ -72,11 +72,6 @@ export interface ResolvedImage {
    * @returns that mirror's host, or undefined if reading again would not help
    */
   readonly rejectLayer?: (index: number, error: unknown) => Promise<string | undefined>;
-  /**
-   * Checks, without downloading, that the registry still has each layer. Absent for local images.
-   * @throws AppError image_not_found, registry_unauthorized, registry_unavailable
-   */
-  readonly checkLayers?: () => Promise<void>;
   /** Releases scratch files and connections; may be called twice. */
   close(): Promise<void>;
 }
@@ -101,14 +96,19 @@ export interface ImageSource {
   /** Returns a manifest that was read lately, for another node's `fetchManifest`. */
   readonly findManifest?: (key: string) => ManifestDocument | undefined;
   /**
-   * Checks that a registry has the manifest of a reference with a digest, and gives this node access.
-   * Registries do not count that request as a pull.
+   * Checks that a registry has the manifest of a reference with a digest, and these layers, and gives
+   * this node access. Registries do not count these requests as a pull.
+   * @returns whether the node's policy demands a signature, which only `resolve` checks
    * @throws AppError as `resolve`
    */
-  readonly checkManifest?: (
+  readonly checkPresence?: (
     reference: string,
-    options: { signal?: AbortSignal; reach?: ProjectReach | undefined },
-  ) => Promise<void>;
+    options: {
+      layers?: readonly string[] | undefined;
+      signal?: AbortSignal;
+      reach?: ProjectReach | undefined;
+    },
+  ) => Promise<{ readonly needsSignature: boolean }>;
   /**
    * @param reference `host/name:tag`, `…@sha256:…`, `oci:DIR[:tag]`, `oci-archive:FILE`,
    * `docker-archive:FILE`, `builtin:busybox`.

@@ -40,6 +40,10 @@ export const artifactRecordSchema = z.looseObject({
   build_key: shortTextSchema,
   source_image_ref: textSchema,
   source_image_digest: shortTextSchema,
+  source_layers: z
+    .array(shortTextSchema)
+    .optional()
+    .describe("the digests of the layers of an image from a registry"),
   /** `sha256:<hex>` of the chunk manifest, which identifies the bytes. Blank until READY. */
   digest: shortTextSchema,
   ext4_size_bytes: z.number().nonnegative(),

@@ -106,8 +106,16 @@ export class RegistrySession {
 
   /** @throws AppError image_not_found, registry_unauthorized, registry_unavailable */
   async checkPresence(kind: "manifests" | "blobs", digest: string): Promise<void> {
+    const path = `${kind}/${digest}`;
     const headers = { accept: kind === "manifests" ? ACCEPTED_MANIFESTS : "*/*" };
-    await (await this.#request(`${kind}/${digest}`, headers, { method: "HEAD" })).discard();
+    const response = await this.#request(path, headers, { method: "HEAD" }).catch(
+      (error: unknown) => {
+        // Amazon's public registry refuses each HEAD of a blob. No registry counts a blob as a pull.
+        if (kind === "manifests" || isAppError(error, "image_not_found")) throw error;
+        return this.#request(path, { ...headers, range: "bytes=0-0" }, {});
+      },
+    );
+    await response.discard();
   }
 
   /** For a session with a blank repository. @throws AppError registry_unauthorized, registry_unavailable */

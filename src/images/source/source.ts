@@ -99,7 +99,7 @@ export function createImageSource(input: SourceInput): ImageSource {
   const deps = { ...input, trust: store, manifests: new ManifestCache(), rateLimits };
   return {
     findManifest: (key) => deps.manifests.get(key),
-    checkManifest: (text, options) => checkManifest(deps, text, options),
+    checkPresence: (text, options) => checkPresence(deps, text, options),
     checkLogin: (server, options) => checkLogin(deps, server, options),
     async resolve(text: string, options: ResolveOptions): Promise<ResolvedImage> {
       const reference = parseReference(text);
@@ -284,7 +284,11 @@ function openRegistry(deps: RemoteDeps, reference: RegistryReference, request: A
   return { registry, signal, abort };
 }
 
-async function checkManifest(deps: RemoteDeps, text: string, request: AccessOptions) {
+async function checkPresence(
+  deps: RemoteDeps,
+  text: string,
+  { layers = [], ...request }: AccessOptions & { readonly layers?: readonly string[] | undefined },
+) {
   const reference = parseReference(text);
   if (reference.kind !== "registry" || reference.digest === undefined)
     throw new AppError("image_not_found", `${text} names no digest in a registry`);
@@ -292,6 +296,10 @@ async function checkManifest(deps: RemoteDeps, text: string, request: AccessOpti
   const { registry, abort } = openRegistry(deps, reference, { ...request, maxWaitMs: 0 });
   try {
     await registry.read((session) => session.checkPresence("manifests", digest));
+    for (const layer of new Set(layers))
+      await registry.read((session) => session.checkPresence("blobs", layer));
+    const { policy } = deps.options ?? {};
+    return { needsSignature: policy !== undefined && keyRuleFor(policy, reference) !== undefined };
   } finally {
     abort();
     await registry.close();
@@ -346,10 +354,6 @@ async function resolveRemote(
       await prefetch.close();
       prefetch = createPrefetch();
       return mirror;
-    },
-    checkLayers: async () => {
-      for (const digest of new Set(layers.map((layer) => layer.digest)))
-        await registry.read((session) => session.checkPresence("blobs", digest));
     },
     close: async () => {
       abort();

@@ -5,6 +5,7 @@
  */
 import {
   AppError,
+  isRegistryImage,
   KeyedLock,
   LIMITS,
   artifactMachine,
@@ -219,6 +220,9 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         build_key: spec.buildKey,
         source_image_ref: image.reference,
         source_image_digest: image.digest,
+        ...(isRegistryImage(image.reference) && {
+          source_layers: image.layers.map(({ digest }) => digest),
+        }),
         digest: "",
         ext4_size_bytes: 0,
         data_bytes: 0,

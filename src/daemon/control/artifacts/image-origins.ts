@@ -80,12 +80,17 @@ export class ImageOrigins {
   async #check(artifact: ArtifactRecord, signal: AbortSignal): Promise<void> {
     const { source, records } = this.#deps;
     const origin = await this.#find(artifact);
-    // The manifest that `resolve` returns may come from this node's cache.
-    const reach = findReach(records, origin);
-    await source.checkManifest?.(origin.request.source_image_ref, { signal, reach });
-    await this.#withImage(artifact, origin, { signal, maxWaitMs: 0 }, async ({ checkLayers }) => {
-      if (checkLayers === undefined) throw noSource("the image is not in a registry");
-      await checkLayers();
+    const { source_image_ref: reference } = origin.request;
+    const check = (layers: readonly string[] | undefined) => {
+      if (source.checkPresence === undefined) throw noSource("the image is not in a registry");
+      return source.checkPresence(reference, { layers, signal, reach: findReach(records, origin) });
+    };
+    const { source_layers: known } = artifact;
+    const { needsSignature } = await check(known);
+    if (known !== undefined && !needsSignature) return;
+    // This downloads the manifest, which Docker Hub counts as a pull.
+    await this.#withImage(artifact, origin, { signal, maxWaitMs: 0 }, async ({ layers }) => {
+      if (known === undefined) await check(layers.map(({ digest }) => digest));
     });
   }
 
