@@ -1,4 +1,4 @@
-/** Reads the configuration of the images that a Dockerfile's stages begin with. */
+/** Reads the configuration of the images that a Dockerfile's stages begin with or copy from. */
 import { resolve } from "node:path";
 import {
   AppError,
@@ -31,7 +31,7 @@ export function absoluteImage(dir: string, image: string): string {
 
 /**
  * Returns the configurations by the reference in the Dockerfile.
- * @throws AppError the daemon's error for an image, with the line of its FROM
+ * @throws AppError the daemon's error for an image, with the line that names it
  */
 export async function inspectParentImages(
   text: string,
@@ -39,11 +39,11 @@ export async function inspectParentImages(
   { dir, login, inspect, onUnknown }: ParentImageDeps,
 ): Promise<Map<string, ImageInspection>> {
   const parents = new Map<string, ImageInspection>();
-  const tried = new Set<string>();
+  const tried = new Set(["scratch", ""]);
   // An image's ENV or ONBUILD can name further stages, so each result may change the list.
   for (;;) {
     const images = listImages(text, { ...options, parents });
-    const next = images.find(({ image, isParent }) => isParent && !tried.has(image));
+    const next = images.find(({ image }) => !tried.has(image));
     if (next === undefined) return parents;
     const { image, at } = next;
     tried.add(image);

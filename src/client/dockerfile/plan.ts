@@ -27,8 +27,6 @@ export interface PlannedStage extends Omit<BuildStage, "steps"> {
   readonly steps: PlannedStep[];
   /** For each step the instruction that it belongs to. */
   readonly labels: string[];
-  /** An image that only `--from` names, so its configuration does not matter. */
-  readonly isCopySource?: boolean;
 }
 
 export interface BuildPlan {

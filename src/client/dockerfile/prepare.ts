@@ -36,7 +36,7 @@ export async function prepareBuild(
   const sizes = new Map<string, number>();
   const labels: string[][] = [];
   const pack = async (stage: PlannedStage): Promise<BuildStage> => {
-    const { labels: planned, steps: written, image, isCopySource: _source, ...rest } = stage;
+    const { labels: planned, steps: written, image, ...rest } = stage;
     const steps: BuildStep[] = [];
     const own: string[] = [];
     for (const [at, step] of written.entries()) {

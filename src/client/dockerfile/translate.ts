@@ -89,12 +89,9 @@ export function listSecretMounts(text: string, options: TranslateOptions): Set<s
 export function listImages(
   text: string,
   options: TranslateOptions,
-): { image: string; at: string; isParent: boolean }[] {
+): { image: string; at: string }[] {
   const { stages } = translateUnchecked(text, options);
-  return stages.flatMap(({ image, at = "", isCopySource = false }) => {
-    const isParent = !isCopySource && image !== "scratch" && image !== "";
-    return image === undefined ? [] : [{ image, at, isParent }];
-  });
+  return stages.flatMap(({ image, at = "" }) => (image === undefined ? [] : [{ image, at }]));
 }
 
 /** @throws AppError invalid_request if there are any */
@@ -317,7 +314,6 @@ class Translator {
         name: from,
         at,
         image: from,
-        isCopySource: true,
         steps: [],
         labels: [],
       });

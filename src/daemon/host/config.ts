@@ -406,7 +406,9 @@ export const configSchema = z.strictObject({
     ),
   concurrent_builds: count(1, MAX_CONCURRENT_JOBS)
     .default(LIMITS.concurrentBuilds)
-    .describe("concurrent builds; the default grows with a host above eight cores"),
+    .describe(
+      "concurrent conversions of images, and beside them as many builds that run commands; the default grows with a host above eight cores",
+    ),
   concurrent_boots: count(1, MAX_CONCURRENT_JOBS)
     .default(LIMITS.concurrentBoots)
     .describe("guests booted concurrently; the default grows with a host above eight cores"),

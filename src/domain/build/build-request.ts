@@ -168,7 +168,7 @@ function* restrictionProblems(request: BuildTemplateRequest): Generator<FieldPro
 
 /** @throws AppError invalid_request naming every invalid field */
 export function assertBuild(request: BuildTemplateRequest): void {
-  const { cpu, memory, tags = [], stages } = request;
+  const { cpu, memory, tags, stages } = request;
   const problems: FieldProblem[] = stages.flatMap((_, index) => [...stageProblems(stages, index)]);
   for (const [name, variant] of Object.entries(request.variants ?? {})) {
     const own = variant.stages.flatMap((_, index) => [...stageProblems(variant.stages, index)]);
@@ -186,12 +186,7 @@ export function assertBuild(request: BuildTemplateRequest): void {
     const detail = `must be a size of at least ${MIN_GUEST_MEMORY_MIB}Mi, such as 512Mi or 2g; ${BARE_MEMORY_DETAIL}`;
     problems.push({ pointer: "/memory", detail });
   }
-  for (const [index, tag] of tags.entries()) {
-    const { error } = tagNameSchema.safeParse(tag);
-    if (error === undefined) continue;
-    const detail = toPlainDetail(error.issues[0]?.message ?? "is not a valid name");
-    problems.push({ pointer: `/tags/${index}`, detail });
-  }
+  problems.push(...tagProblems(tags));
   for (const field of request.as_image === true ? STORAGE_FIELDS : []) {
     if (request[field] === undefined) continue;
     problems.push({ pointer: `/${field}`, detail: "excludes as_image" });
@@ -296,3 +291,11 @@ export const toImageRequest = (
     ? {}
     : { registry_username: request.registry_username }),
 });
+
+export const tagProblems = (tags: readonly string[] = []): FieldProblem[] =>
+  tags.flatMap((tag, index) => {
+    const { error } = tagNameSchema.safeParse(tag);
+    if (error === undefined) return [];
+    const detail = toPlainDetail(error.issues[0]?.message ?? "is not a valid name");
+    return { pointer: `/tags/${index}`, detail };
+  });

@@ -55,6 +55,8 @@ export class ReplicaMaker {
   readonly #made: MadeReplicas;
   readonly #needs: ReplicaNeeds;
   readonly #boots: FairSlots;
+  /** For replicas that start no command, and so must not wait for a command that is slow. */
+  readonly #imports: FairSlots;
   readonly #completions = new FairSlots(MAX_COMPLETIONS);
 
   constructor(deps: Deps, made: MadeReplicas, needs: ReplicaNeeds) {
@@ -62,6 +64,7 @@ export class ReplicaMaker {
     this.#made = made;
     this.#needs = needs;
     this.#boots = new FairSlots(deps.concurrency);
+    this.#imports = new FairSlots(deps.concurrency);
   }
 
   #publish(
@@ -144,7 +147,9 @@ export class ReplicaMaker {
       await this.#publish(template, { status: "PENDING", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
-      const snapshot = await this.#inBootSlot(template, signal, async () => {
+      const startsCommand = (kept ?? thawed) === undefined && !this.#usesBase(template);
+      const slots = startsCommand ? this.#boots : this.#imports;
+      const snapshot = await this.#inSlot(slots, template, signal, async () => {
         trace?.step(thawed === undefined ? "boot" : "restore");
         const restored = kept ?? (await thawed?.(artifact.path));
         return restored ?? (await this.#boot(template, artifact.path, signal));
@@ -181,14 +186,15 @@ export class ReplicaMaker {
   }
 
   /** A boot that a suspension has ended is repeated after the resume, and has no slot meanwhile. */
-  async #inBootSlot(
+  async #inSlot(
+    slots: FairSlots,
     template: TemplateRecord,
     signal: AbortSignal,
     make: () => Promise<DriverSnapshot>,
   ): Promise<DriverSnapshot> {
     for (;;) {
       try {
-        return await this.#boots.run(template.project, make);
+        return await slots.run(template.project, make);
       } catch (error) {
         if (!isAppError(error, "project_suspended")) throw error;
       }
@@ -223,6 +229,9 @@ export class ReplicaMaker {
     return deliverArtifact(this.#deps, template, { isMade, signal });
   }
 
+  #usesBase = (template: TemplateRecord): boolean =>
+    this.#deps.driver.capabilities.baseSnapshot && startsFromBase(template);
+
   async #boot(
     template: TemplateRecord,
     rootfsPath: string,
@@ -243,12 +252,12 @@ export class ReplicaMaker {
       signal,
     });
     if (known !== undefined) return known;
-    const { projectSuspensions, driver } = this.#deps;
+    const { projectSuspensions } = this.#deps;
     const deps = { ...this.#deps, jobLog: this.#jobLog(template) };
     const boot = (until: AbortSignal) =>
       bootReplica(deps, template, { rootfsPath, dir, signal: until });
     // A link to the base snapshot runs nothing of the project.
-    const usesBase = driver.capabilities.baseSnapshot && startsFromBase(template);
+    const usesBase = this.#usesBase(template);
     if (!usesBase) this.#deps.startLists?.expectStart(template.template_id, template.project, dir);
     // Other projects may be waiting for the replica of a shared template.
     const isShared = template.shared === true && template.status !== "PENDING";

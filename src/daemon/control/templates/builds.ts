@@ -10,6 +10,7 @@ import {
   isActiveJob,
   isTemplateJob,
   parseReservedBuild,
+  parseStoredBuild,
   timeLimitMs,
   type JobRecord,
   type RegistryCredentials,
@@ -31,6 +32,16 @@ import { type ResolvedSourceDeps, toResolvedSource } from "./resolved-source.ts"
 const awaitsSteps = (job: JobRecord): boolean =>
   parseReservedBuild(job) !== undefined && job.cancel_requested !== true;
 
+/**
+ * Jobs that may wait for a long time must not keep the others waiting. A step's command may sleep,
+ * and a template's job holds its slot while it waits for the jobs of its variants.
+ */
+function toSlotKind(job: JobRecord): string {
+  const stages = parseStoredBuild(job)?.stages ?? [];
+  const runsCommands = stages.some(({ steps }) => steps.some(({ type }) => type === "run"));
+  return [runsCommands, job.variant_of !== undefined].join();
+}
+
 /** When the queue stops, each job stays RUNNING in its phase, and the next leader continues. */
 export class BuildsWorker {
   readonly #deps: BuildDeps & ResolvedSourceDeps;
@@ -40,16 +51,13 @@ export class BuildsWorker {
   /** Limits the time in which the steps of a reserved build must come. */
   readonly #times: JobTimes;
   readonly #credentials = new Map<string, RegistryCredentials>();
-  readonly #slots: FairSlots;
-  /** A template's job holds its slot while it waits for the jobs of its variants. */
-  readonly #variantSlots: FairSlots;
+  /** By `toSlotKind`. */
+  readonly #slots = new Map<string, FairSlots>();
   readonly #stop = new AbortController();
 
   constructor(deps: BuildDeps & ResolvedSourceDeps & { readonly queues: WorkQueues }) {
     this.#deps = deps;
     this.#times = new JobTimes(deps.clock);
-    this.#slots = new FairSlots(deps.concurrency);
-    this.#variantSlots = new FairSlots(deps.concurrency);
     const { catalog, records, leaderships, projectSuspensions } = deps;
     this.queue = deps.queues.create({
       name: "builds",
@@ -138,7 +146,10 @@ export class BuildsWorker {
     const turn = new JobTurn({
       nodeId: nodes.self,
       clock,
-      slots: job.variant_of === undefined ? this.#slots : this.#variantSlots,
+      slots: this.#slots.getOrInsertComputed(
+        toSlotKind(job),
+        () => new FairSlots(this.#deps.concurrency),
+      ),
       project: job.project,
       signal,
       limitMs,
