@@ -715,6 +715,10 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("changeSandboxSettings", { id, ...request });
         return services.sandboxes.get(id);
       },
+      async setDeleteAfter(id, seconds) {
+        enter("setDeleteAfter", { id, seconds });
+        return services.sandboxes.get(id);
+      },
       async setTimeout(id, request) {
         enter("setSandboxTimeout", { id, ...request });
         return services.sandboxes.get(id);

@@ -9,6 +9,7 @@ import {
   shortenImage,
   splitLocalImage,
   toImageTitle,
+  describeStatus,
 } from "../../domain/core.ts";
 import type {
   JobInfo,
@@ -33,6 +34,9 @@ const isIdOf = (id: string, typed: string): boolean =>
 
 const hasStatus = ({ status }: { status: string }, typed: string): boolean =>
   status === typed.toUpperCase();
+
+const hasSavedStatus = (saved: TemplateInfo | SnapshotInfo, typed: string): boolean =>
+  [saved.status, describeStatus(saved)].includes(typed.toUpperCase());
 
 function hasLabel({ labels }: { labels: Readonly<Record<string, string>> }, typed: string) {
   if (!typed.includes("=")) return Object.hasOwn(labels, typed);
@@ -213,7 +217,7 @@ export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
       hasLostTag(template) && !template.image_names?.length
         ? `${withoutTag(template.image_info)}:<none>`
         : toImageTitle(template),
-    Status: (template) => template.status,
+    Status: describeStatus,
     Size: (template) => sizeText(template.artifact_disk_bytes ?? template.artifact_data_bytes),
     ImageState: (template) => template.image_state,
     OwnSize: ({ artifact_own_bytes: bytes }) => (bytes === undefined ? "" : formatBytes(bytes)),
@@ -237,7 +241,7 @@ export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
     id: (template, typed) => isIdOf(template.template_id, typed),
     name: (template, typed) => hasName(template.display_name, typed),
     reference: hasReference,
-    status: hasStatus,
+    status: hasSavedStatus,
     label: hasLabel,
     owner: hasOwner,
   },
@@ -248,7 +252,7 @@ export const SNAPSHOT_VIEW: ListView<SnapshotInfo> = {
   createdAt: (snapshot) => snapshot.created_at,
   fields: {
     Name: (snapshot) => snapshot.display_name,
-    Status: (snapshot) => snapshot.status,
+    Status: describeStatus,
     Sandbox: (snapshot) => snapshot.origin_sandbox_id,
     Node: (snapshot) => snapshot.origin_node_id,
     Size: (snapshot) => formatBytes(snapshot.rootfs_size_bytes_at_snapshot),
@@ -258,7 +262,7 @@ export const SNAPSHOT_VIEW: ListView<SnapshotInfo> = {
   filters: {
     id: (snapshot, typed) => isIdOf(snapshot.snapshot_id, typed),
     name: (snapshot, typed) => snapshot.display_name.includes(typed),
-    status: hasStatus,
+    status: hasSavedStatus,
     node: (snapshot, typed) => snapshot.origin_node_id === typed,
     owner: hasOwner,
   },

@@ -1,5 +1,11 @@
 import type { Command } from "commander";
-import { ALL_NODES, AppError, formatBytes } from "../../domain/core.ts";
+import {
+  ALL_NODES,
+  AppError,
+  describeReplicaState,
+  describeStatus,
+  formatBytes,
+} from "../../domain/core.ts";
 import type { LineageEntry, Page, SnapshotInfo, SnapshotOperation } from "../../domain/index.ts";
 import { registerExport } from "../templates/bundle.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -245,7 +251,7 @@ const snapshotText = (snapshot: SnapshotInfo): string =>
     ["snapshot_id", snapshot.snapshot_id],
     ["display_name", snapshot.display_name],
     ["protected", snapshot.protected ? "yes" : ""],
-    ["status", snapshot.status],
+    ["status", describeStatus(snapshot)],
     ["last_error", snapshot.last_error],
     ["origin_sandbox_id", snapshot.origin_sandbox_id],
     ["origin_node_id", snapshot.origin_node_id],
@@ -261,7 +267,10 @@ const snapshotText = (snapshot: SnapshotInfo): string =>
       "expire_after",
       snapshot.expire_after_s === undefined ? undefined : `${snapshot.expire_after_s} s`,
     ],
-    ["replicas", snapshot.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
+    [
+      "replicas",
+      snapshot.replicas.map((held) => `${held.node_id}=${describeReplicaState(held)}`).join(", "),
+    ],
     ["created_at", snapshot.created_at],
     ["updated_at", snapshot.updated_at],
     ...(snapshot.create_request === undefined
@@ -275,7 +284,7 @@ const snapshotTable = (page: Page<SnapshotInfo>): string =>
     page.items.map((snapshot) => [
       snapshot.snapshot_id,
       snapshot.display_name,
-      snapshot.status,
+      describeStatus(snapshot),
       snapshot.origin_sandbox_id,
       snapshot.origin_node_id,
       String(snapshot.runtime_ref_count),

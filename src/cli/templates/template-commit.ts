@@ -19,6 +19,7 @@ import { newKey, showJob, withWait, type WaitFlags } from "../kit/template-args.
 interface CommitFlags extends WaitFlags, NetworkFlags, StorageFlags {
   readonly sandboxId?: string;
   readonly name?: string;
+  readonly tag?: string[];
   readonly label?: string[];
   readonly labelFile?: string[];
   readonly node?: string[];
@@ -33,6 +34,7 @@ export function registerCommit(group: Command, context: CliContext): void {
     .argument("[sandbox]", "sandbox id")
     .option("--sandbox-id <id>", "the sandbox, as an option")
     .option("--name <name>", "name of the template; commands accept it in place of the id")
+    .option("-t, --tag <tag>", "tag that the template gets when it is ready (repeat)", collect)
     .option("--label <key=value>", "label (repeat for more)", pair)
     .option("--node <id>", "node that gets a replica (repeat for more; default: all)", collect)
     .option(
@@ -53,6 +55,7 @@ export function registerCommit(group: Command, context: CliContext): void {
           sandbox_id,
           mode: flags.memory ? undefined : ("filesystem" as const),
           display_name: flags.name,
+          tags: flags.tag,
           labels: await readLabels(flags),
           distribution_scope: flags.node,
           ...readStorageFlags(flags),

@@ -18,6 +18,7 @@ interface RedoFlags extends WaitFlags {
   readonly node?: string[];
   readonly failedOnly?: boolean;
   readonly memoryOnly?: boolean;
+  readonly discardMemory?: boolean;
   readonly registryUsername?: string;
   readonly registryPassword?: string;
   readonly registryPasswordStdin?: boolean;
@@ -35,6 +36,7 @@ export function registerRedo(group: Command, context: CliContext): void {
       "--memory-only",
       "keep the root filesystem, and fail if it would have to be built again",
     )
+    .option("--discard-memory", "a commit gives up its sandbox's memory, and keeps only the files")
     .option("--registry-username <name>", "registry user, for images that must be pulled again")
     .option(
       "--registry-password <password>",
@@ -50,6 +52,7 @@ export function registerRedo(group: Command, context: CliContext): void {
           ...(flags.node === undefined ? {} : { distribution_scope: flags.node }),
           ...(flags.failedOnly === true ? { failed_only: true } : {}),
           ...(flags.memoryOnly === true ? { memory_only: true } : {}),
+          ...(flags.discardMemory === true ? { discard_memory: true } : {}),
           ...(flags.registryUsername === undefined
             ? {}
             : { registry_username: flags.registryUsername }),

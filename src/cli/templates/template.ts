@@ -5,7 +5,8 @@ import {
   formatBytes,
   isAppError,
   isShared,
-  replicaState,
+  describeReplicaState,
+  describeStatus,
   durationText,
 } from "../../domain/core.ts";
 import type { ReplicaStatus, TemplateInfo } from "../../domain/index.ts";
@@ -160,7 +161,7 @@ function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
   const rows = items.map((template) => [
     template.template_id,
     template.display_name,
-    template.status,
+    describeStatus(template),
     template.created_at,
     template.image_info,
     ...(wide
@@ -240,7 +241,7 @@ function templateText(template: TemplateDetail): string {
     ["name", template.display_name],
     ["instance_type", template.instance_type],
     ["version", template.version],
-    ["status", template.status],
+    ["status", describeStatus(template)],
     ["last_error", template.last_error],
     ["warning", template.warning],
     ["on_demand", template.on_demand === true ? consumersText(template) : ""],
@@ -290,7 +291,7 @@ const replicaTable = (items: readonly ReplicaStatus[]): string =>
     items.map((replica) => [
       replica.node_id,
       replica.node_ip,
-      replicaState(replica),
+      describeReplicaState(replica),
       replica.phase,
       replica.spec ?? "",
       replica.error_message ?? "",

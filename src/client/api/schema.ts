@@ -2428,6 +2428,7 @@ export type ErrorCode =
   | "wrong_status"
   | "driver_unavailable"
   | "driver_failed"
+  | "not_implemented"
   | "driver_unsupported"
   | "guest_assets_missing"
   | "guest_boot_failed"
@@ -2525,6 +2526,8 @@ export type Artifact = {
   build_key: string;
   source_image_ref: string;
   source_image_digest: string;
+  /** the digests of the layers of an image from a registry */
+  source_layers?: Array<string>;
   digest: string;
   ext4_size_bytes: number;
   data_bytes: number;
@@ -3469,6 +3472,8 @@ export type ChangedEgress = {
   auto_resume?: boolean;
   auto_resume_timeout_s?: number;
   delete_after_s?: number;
+  /** delete_after_s counts from no earlier time */
+  delete_after_set_at?: string;
   delete_when?: "stopped" | "detached";
   /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   timeout_pause_mode?: "full" | "filesystem";
@@ -3764,6 +3769,8 @@ export type CommitTemplateRequest = {
   sandbox_id: string;
   /** name that can be used instead of the id; a name points to its newest successful build */
   display_name?: string | undefined;
+  /** tags that move to the template when it is READY */
+  tags?: ReadonlyArray<string> | undefined;
   labels?: Record<string, string> | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
   /** filesystem saves only the root disk, without memory, and so also works for a sandbox with volumes */
@@ -4808,6 +4815,8 @@ export type ForkSandboxRequest = {
   timeout_s?: number | undefined;
   /** added to the original's labels */
   labels?: Record<string, string> | undefined;
+  /** the caller serves the original's host folders to each copy */
+  serves_folders?: boolean | undefined;
 };
 
 export type ForkedSandbox = {
@@ -5106,6 +5115,7 @@ export type Job = {
   redo_scope?: Array<string>;
   resume_phase?: "PULLING" | "UNPACKING" | "BUILDING_EXT4" | "GENERATING_JSON" | "DISTRIBUTING" | "CREATING_TEMPLATE" | "SNAPSHOTTING" | "REGISTERING" | "READY" | "ROLLBACK_PREPARING" | "ROLLBACK_DRIVING" | "ROLLBACK_RECOVERING" | "DELETING";
   memory_only?: boolean;
+  discard_memory?: boolean;
   of_template?: boolean;
   retried_by?: string;
   target_nodes?: Array<string>;
@@ -5544,6 +5554,8 @@ export type Node = {
     arm_features?: string;
     /** the widest physical addresses that the node can give to amd64 guests */
     cpu_address_bits?: number;
+    /** the node can give guests a time stamp counter of any frequency */
+    scales_tsc?: boolean;
     /** the least memory in which the node's guest kernel boots; absent for 128 */
     min_memory_mib?: number;
     /** the node starts and resumes no guest until KVM works; it reports the versions that it has with KVM */
@@ -5562,6 +5574,8 @@ export type Node = {
         arm_features?: string;
         /** the widest physical addresses that the node can give to amd64 guests */
         cpu_address_bits?: number;
+        /** the node can give guests a time stamp counter of any frequency */
+        scales_tsc?: boolean;
         /** the least memory in which the node's guest kernel boots; absent for 128 */
         min_memory_mib?: number;
         /** the node starts and resumes no guest until KVM works; it reports the versions that it has with KVM */
@@ -6070,6 +6084,8 @@ export type RedoTemplateRequest = {
   failed_only?: boolean | undefined;
   /** keep the root filesystem; fail if it would have to be rebuilt */
   memory_only?: boolean | undefined;
+  /** a commit gives up its sandbox's memory, and starts its image anew on all nodes */
+  discard_memory?: boolean | undefined;
   registry_username?: string | undefined;
   registry_password?: string | undefined;
   /** accepted and ignored: clients poll the job instead */
@@ -7961,6 +7977,8 @@ export type Sandbox = {
   auto_resume?: boolean;
   auto_resume_timeout_s?: number;
   delete_after_s?: number;
+  /** delete_after_s counts from no earlier time */
+  delete_after_set_at?: string;
   delete_when?: "stopped" | "detached";
   /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   timeout_pause_mode?: "full" | "filesystem";

@@ -43,12 +43,10 @@ const FINAL: readonly string[] = [
 export interface LinkDeps {
   readonly io: CliIo;
   readonly client: Client;
-  readonly sandbox: Pick<SandboxInfo, "sandbox_id" | "created_at">;
+  readonly sandbox: Pick<SandboxInfo, "sandbox_id" | "created_at" | "forked_from" | "snapshot_id">;
   /** All host folders of the sandbox, because a read-only folder restricts the others. */
   readonly folders: readonly HostFolder[];
   readonly signal: AbortSignal;
-  /** The guest may have the mount already, from the sandbox of which it is a fork or a snapshot. */
-  readonly isCopy?: boolean;
   readonly onConnection?: (isOpen: boolean) => void;
 }
 
@@ -151,6 +149,8 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
   const mountName = `${deps.sandbox.sandbox_id} ${deps.sandbox.created_at} ${folder.path}`;
   const locks = new FolderLocks(server, mountName, folder.read_only === true);
   const state = openState(deps.io, mountName, folder.path);
+  // Such a guest may have the mount already.
+  const isCopy = (deps.sandbox.forked_from ?? deps.sandbox.snapshot_id) !== undefined;
   let isConfigured = false;
   await keepConnected(deps, folder.path, locks.release, async (signal) => {
     if (isConfigured) server.dropCaches();
@@ -158,7 +158,7 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
       server.configure(
         { ...(await readSettings(deps, folder, signal)), state },
         deps.io.clock.now(),
-        deps.isCopy,
+        isCopy,
       );
     isConfigured = true;
     const responses = new PassThrough({ highWaterMark: BUFFER_BYTES }).on("error", () => undefined);

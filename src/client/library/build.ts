@@ -1,7 +1,7 @@
 /** Builds a template from a Dockerfile, by the steps of `templatecenter build`. */
 import { randomUUID } from "node:crypto";
 import { resolve } from "node:path";
-import { AppError, invalidField, isErrorCode } from "../../domain/core.ts";
+import { invalidField } from "../../domain/core.ts";
 import type { JobLogLine } from "../../domain/index.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
@@ -10,6 +10,7 @@ import { cancelBuild, sendUploads } from "../dockerfile/build-calls.ts";
 import { BuildProgress } from "../dockerfile/progress.ts";
 import { planDockerfileBuild } from "../sandboxes/dockerfile-build.ts";
 import { SILENT_IO, onAbort, preferAbortReason } from "./connection.ts";
+import { requireTemplateId } from "./template.ts";
 import type { BuildOptions } from "./types.ts";
 
 type Settings = Omit<BuildOptions, "signal" | "onLog">;
@@ -85,9 +86,5 @@ export async function buildTemplate(
   )
     .catch(preferAbortReason(stop.signal))
     .finally(stopListening);
-  const { job_id, template_id, error_code: code = "" } = job;
-  if (job.status !== "FAILED") return template_id;
-  throw new AppError(isErrorCode(code) ? code : "internal", job.error_message, {
-    meta: { job_id, template_id },
-  });
+  return requireTemplateId(job);
 }

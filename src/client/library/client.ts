@@ -80,6 +80,17 @@ export class Client {
     return toTemplate(api, id);
   }
 
+  /** Also takes a tag. */
+  async getTemplate(idOrName: string): Promise<Template> {
+    const { template_id } = await this.call("GET /v1/templates/{id}", { params: { id: idOrName } });
+    return toTemplate(await this.#connect(), template_id);
+  }
+
+  /** Returns a tag to its previous template. */
+  async rollbackTag(name: string, body: Api.RollbackTagRequest = {}): Promise<Api.Tag> {
+    return this.call("POST /v1/tags/{name}/rollback", { params: { name }, body });
+  }
+
   async getSnapshot(idOrName: string): Promise<Snapshot> {
     const { snapshot_id } = await this.call("GET /v1/snapshots/{id}", { params: { id: idOrName } });
     return toSnapshot(await this.#connect(), snapshot_id);
@@ -158,6 +169,8 @@ withOptionChecks("client", Client.prototype, {
   getSandbox: [1, []],
   listSandboxes: BY_DAEMON,
   build: BY_DAEMON,
+  getTemplate: [1, []],
+  rollbackTag: BY_DAEMON,
   getSnapshot: [1, []],
   listSnapshots: BY_DAEMON,
   createNetwork: BY_DAEMON,

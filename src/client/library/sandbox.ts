@@ -14,6 +14,7 @@ import {
 import { type Client, withCallOptions } from "../api/client.ts";
 import { deleteSandbox, changeSandbox, awaitExitCode } from "../sandboxes/lifecycle.ts";
 import { readSandboxTimeout } from "./aliases.ts";
+import { commitSandbox } from "./commit.ts";
 import { preferAbortReason, readResponse, SILENT_IO } from "./connection.ts";
 import { attachToCommand, execCommand, spawnCommand } from "./exec.ts";
 import { toFiles } from "./files.ts";
@@ -103,6 +104,7 @@ export function toSandbox(client: Client, id: string): Sandbox {
       const { snapshot_id } = await client.call("POST /v1/sandboxes/{id}/snapshots", request);
       return toSnapshot(client, snapshot_id);
     },
+    commit: (options) => commitSandbox(client, id, options),
     async rollback(snapshot) {
       const body = { snapshot_id: typeof snapshot === "string" ? snapshot : snapshot.id };
       await client.call("POST /v1/sandboxes/{id}/rollback", { params, body, silenceMs: 0 });
@@ -150,6 +152,7 @@ export function toSandbox(client: Client, id: string): Sandbox {
     forwardPort: [1, ["localPort"]],
     setTimeout: BY_DAEMON,
     snapshot: BY_DAEMON,
+    commit: BY_DAEMON,
     rollback: [1, []],
     logs: NO_OPTIONS,
     wait: [0, ["signal"]],

@@ -215,8 +215,17 @@ export interface Snapshot {
 export interface Template {
   readonly id: string;
   info(): Promise<ResponseOf<"GET /v1/templates/{id}">>;
+  /** Points a tag to the template. With `expected_template_id`, only if the tag points there now. */
+  promote(tag: string, options?: Omit<Api.PromoteTagRequest, "template_id">): Promise<Api.Tag>;
   /** Fails while sandboxes use the template, and without `force` while tags point to it. */
   delete(options?: { readonly force?: boolean | undefined }): Promise<void>;
+}
+
+export interface CommitOptions extends Omit<
+  Api.CommitTemplateRequest,
+  "sandbox_id" | "display_name" | "wait"
+> {
+  readonly name?: string | undefined;
 }
 
 export interface BuildOptions
@@ -268,6 +277,8 @@ export interface Sandbox {
   setTimeout(options: TimeoutOptions): Promise<Api.Sandbox>;
   /** Saves the memory and the disk, while the sandbox continues. */
   snapshot(options?: Api.CreateSnapshotRequest): Promise<Snapshot>;
+  /** Makes a template from the sandbox, which continues. Resolves when the template is ready. */
+  commit(options?: CommitOptions): Promise<Template>;
   /** Returns the sandbox to one of its own snapshots. */
   rollback(snapshot: string | Pick<Snapshot, "id">): Promise<void>;
   /** Returns what the main command has written. If its beginning is gone, the first line says so. */

@@ -141,19 +141,16 @@ export class McpSession {
       // An earlier server may have left it.
       if (snapshot?.expire_after_s !== undefined)
         this.#renewals.add(snapshot.snapshot_id, snapshot.expire_after_s, false);
-      const unserved = this.#folders.listUnserved(snapshot);
       call.signal.throwIfAborted();
       call.report("starting the sandbox");
       const start = (lifetime = {}) =>
         this.#patientClient.call("POST /v1/sandboxes", { body: { ...request, ...lifetime } });
       const sandbox = await this.#track(async () => {
         const started = this.#add(await (isKept ? start() : this.#timeouts.start(start)), isKept);
-        await this.#prepare(started, unserved, call.signal);
+        await this.#prepare(started, call.signal);
         return started;
       });
       if (sandbox.warning !== undefined) note(`Warning: ${sandbox.warning}`);
-      if (unserved.length > 0)
-        note(`The snapshot lacks the files of ${unserved.join(", ")}, which a host has shared.`);
       return sandbox.sandbox_id;
     } catch (error) {
       if (isAppError(error, "forbidden") && !mayWrite(this.#offer))
@@ -170,7 +167,7 @@ export class McpSession {
     const { copies, errors } = await this.#track(async () => {
       const { items } = await this.#patientClient.call("POST /v1/sandboxes/{id}/fork", {
         params: { id },
-        body: { count },
+        body: { count, ...this.#folders.forkFields },
       });
       return {
         copies: items.flatMap(({ sandbox }) =>
@@ -316,13 +313,13 @@ export class McpSession {
   }
 
   /** Deletes the new sandbox after a failure or a cancellation: the agent does not learn its id. */
-  async #prepare(sandbox: SandboxInfo, unserved: readonly string[], signal: AbortSignal) {
+  async #prepare(sandbox: SandboxInfo, signal: AbortSignal) {
     try {
       signal.throwIfAborted();
       // The daemon may have added something from the template.
       const excess = findPolicyExcess(this.#options.policy, sandbox);
       if (excess !== undefined) throw new AppError("forbidden", `the new sandbox ${excess}`);
-      await this.#folders.serve(sandbox, unserved);
+      await this.#folders.serve(sandbox);
       signal.throwIfAborted();
     } catch (error) {
       await this.#delete(sandbox.sandbox_id).catch(() => undefined);

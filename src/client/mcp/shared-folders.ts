@@ -4,7 +4,6 @@ import { hostname } from "node:os";
 import { AppError, type SandboxInfo, backoffMs } from "../../domain/index.ts";
 import { type Client, readBytes } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import type { Snapshot } from "../api/schema.ts";
 import { serveFolder } from "../folders/folder-link.ts";
 import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
 import { askHolder, claimFolders, heldError } from "./folder-claims.ts";
@@ -56,6 +55,11 @@ export class SharedFolders {
     };
   }
 
+  /** The fields with which the daemon forks a sandbox that has the folders. */
+  get forkFields() {
+    return this.#folders.length === 0 ? {} : { serves_folders: true };
+  }
+
   /** Returns those of this server's folders that the sandbox has. */
   list = ({ labels }: Pick<Sandbox, "labels">): readonly HostFolder[] =>
     labels[FOLDERS_LABEL] === this.#digest ? this.#folders : [];
@@ -64,25 +68,17 @@ export class SharedFolders {
   hasOthers = ({ labels }: Pick<Sandbox, "labels">): boolean =>
     (labels[FOLDERS_LABEL] ?? this.#digest) !== this.#digest;
 
-  /** Lists the paths at which a snapshot has folders that this server does not serve. */
-  listUnserved({ create_request }: Partial<Snapshot> = {}): string[] {
-    return (create_request?.guest?.folders ?? [])
-      .map(({ path }) => path)
-      .filter((path) => !this.#folders.some((own) => own.path === path));
-  }
-
   /**
    * Resolves when the running sandbox can use its folders. Before that, their paths lead to its
    * own disk.
-   * @param unserved as `listUnserved`
    * @throws AppError sandbox_unavailable, and those of `serveFolder`
    */
-  async serve(sandbox: Sandbox, unserved: readonly string[] = []): Promise<void> {
+  async serve(sandbox: Sandbox): Promise<void> {
     if (this.list(sandbox).length === 0) return;
     const { sandbox_id: id } = sandbox;
     const { clock } = this.#io;
     const deadline = clock.monotonic() + MOUNT_MS;
-    const isMounted = async () => (await this.#countMounts(id, unserved)) >= this.#folders.length;
+    const isMounted = async () => (await this.#countMounts(id)) >= this.#folders.length;
     for (let [attempt, silences] = [1, 0]; clock.monotonic() < deadline; attempt++) {
       const opening = this.#services.get(id) ?? this.#open(sandbox);
       this.#services.set(id, opening);
@@ -130,7 +126,6 @@ export class SharedFolders {
       sandbox,
       folders: this.#folders,
       signal: stop.signal,
-      isCopy: (sandbox.forked_from ?? sandbox.snapshot_id) !== undefined,
     };
     const serveOne = (folder: HostFolder) => {
       const onConnection = (isOpen: boolean) => {
@@ -148,11 +143,10 @@ export class SharedFolders {
   }
 
   /** Paths cannot be compared, because a link of the image may lead a mount elsewhere. */
-  async #countMounts(id: string, unserved: readonly string[]): Promise<number> {
+  async #countMounts(id: string): Promise<number> {
     const table = await this.#client
       .stream("GET /v1/sandboxes/{id}/files", { params: { id }, query: { path: "/proc/1/mounts" } })
       .then(readBytes);
-    const mounts = [...table.toString().matchAll(/^client (\S+) fuse /gm)];
-    return mounts.filter(([, path = ""]) => !unserved.includes(path)).length;
+    return table.toString().match(/^client \S+ fuse /gm)?.length ?? 0;
   }
 }

@@ -22,7 +22,7 @@ const PLAIN = toSet(`
   level module method route door signal verb protocol log_level needs_restart check result
   display_name instance_type writable_layer_size node_ip addresses channel
   artifact_ids origin_node_id network_type storage_backend spec queue restart restarted_at
-  cpu_identity cpu_features cpu_models unloadable_qemu cpu_address_bits cpu_counters arm_revision
+  cpu_identity cpu_features cpu_models unloadable_qemu cpu_address_bits cpu_counters arm_revision tsc_mhz arm_steal_time
   arm_features data_id
 `);
 

@@ -137,6 +137,7 @@ export const ERRORS = {
   wrong_status: row(409, 4, "the transition is not allowed from this status"),
   driver_unavailable: row(503, 75, "the runtime driver cannot run on this node", "warn", true),
   driver_failed: row(502, 1, "the runtime driver's executable failed", "warn"),
+  not_implemented: row(501, 1, "this route of E2B's API is not implemented"),
   driver_unsupported: row(501, 1, "the runtime driver does not support this operation"),
   guest_assets_missing: row(503, 75, "the guest kernel and initramfs are not installed", "warn"),
   guest_boot_failed: row(502, 1, "the guest did not start", "warn"),

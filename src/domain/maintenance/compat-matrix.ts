@@ -147,10 +147,7 @@ function listCells(
     // Other nodes make a missing or stale replica by themselves.
     if (template.on_demand === true && !template.desired_nodes.includes(node.node_id)) continue;
     const replica = held?.get(node.node_id);
-    const isExpected =
-      node.healthy &&
-      node.instance_type === template.instance_type &&
-      mayHoldTemplate(node, template);
+    const isExpected = node.healthy && mayHoldTemplate(node, template);
     if (replica === undefined && !isExpected) continue;
     cells.push({ node, replica, status: cellStatus(replica, node) });
   }

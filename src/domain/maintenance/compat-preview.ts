@@ -152,12 +152,18 @@ const nodeRows = (perNode: ReadonlyMap<string, number>): CompatPreview["nodes"] 
     .sort(([a], [b]) => byText(a, b))
     .map(([node_id, replicas]) => ({ node_id, replicas }));
 
+/** Nobody knows the digest of a version before its installation, and only the number decides. */
+const withDigest = (wanted: string | undefined, present = ""): string =>
+  wanted === undefined || wanted.includes("+")
+    ? (wanted ?? present)
+    : wanted + (/\+.*/.exec(present)?.[0] ?? "");
+
 /** Counts nodes that are down as well: they will have the new versions when they return. */
 function predictChange(replica: ReplicaStatus, node: NodeFact, upgrade: Upgrade) {
   const policy: CompatPolicy = replica.compat_policy ?? "STRICT";
   const after: PublishedVersions = {
-    guest_image_version: upgrade.guestImage ?? node.guest_image_version,
-    agent_version: upgrade.agent ?? node.agent_version,
+    guest_image_version: withDigest(upgrade.guestImage, node.guest_image_version),
+    agent_version: withDigest(upgrade.agent, node.agent_version),
     kernel_version: upgrade.kernel ?? node.kernel_version,
     versions_extra: { ...node.versions_extra, ...upgrade.extra },
     guest_support: node.guest_support,

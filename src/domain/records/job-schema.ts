@@ -25,6 +25,7 @@ export const jobRecordSchema = z.looseObject({
   redo_scope: z.array(shortTextSchema).optional(),
   resume_phase: z.enum(JOB_PHASES).optional(),
   memory_only: z.boolean().optional(),
+  discard_memory: z.boolean().optional(),
   /** REDO only: the template existed when the redo was requested. */
   of_template: z.boolean().optional(),
   /** The redo of a job that failed before its template had a record. */

@@ -5,12 +5,14 @@
 import { z } from "zod";
 import { sortKeys } from "../records/artifact.ts";
 import { ANNOTATIONS } from "../template/create-request.ts";
+import { tagProblems } from "../build/build-request.ts";
+import { buildTemplateSchema } from "../build/build-steps.ts";
 import { AppError } from "../base/errors.ts";
 import { labelProblems } from "../base/labels.ts";
 import { withoutFields } from "../base/fields.ts";
 import { ignoredSettingProblems } from "../template/ignored-settings.ts";
 import { networkProblems } from "../guest/egress/network-rules.ts";
-import { copiesProblems } from "../template/normalize.ts";
+import { copiesProblems, instanceTypeProblems } from "../template/normalize.ts";
 import { containerProblems } from "../template/prepared.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
@@ -32,6 +34,7 @@ export const commitTemplateSchema = z.strictObject({
   request_id: z.string().trim().min(1, "must not be blank").max(256).optional(),
   sandbox_id: z.string().trim().min(1, "must not be blank").max(256),
   display_name,
+  tags: buildTemplateSchema.shape.tags,
   labels,
   distribution_scope,
   mode: z
@@ -64,12 +67,19 @@ const ruleProblems = ({ cube_network_config }: SandboxRequest) =>
 export const assertCommit = (request: CommitTemplateRequest): void =>
   assertNoProblems([
     ...labelProblems(request.labels),
+    ...tagProblems(request.tags),
     // Without the memory, `on_demand` may come from the sandbox's template, which the job reads.
     ...copiesProblems({ on_demand: request.mode === "filesystem", ...request }),
     ...(request.on_demand === true && request.mode !== "filesystem"
       ? [{ pointer: "/on_demand", detail: "is only for a commit without memory" }]
       : []),
-    ...[containerProblems, templateEgressProblems, ignoredSettingProblems, ruleProblems]
+    ...[
+      containerProblems,
+      templateEgressProblems,
+      ignoredSettingProblems,
+      ruleProblems,
+      instanceTypeProblems,
+    ]
       .flatMap((find) => find(request.create_request ?? {}))
       .map(({ pointer, detail }) => ({
         pointer: `/create_request${pointer}`,

@@ -101,6 +101,10 @@ export const forkSandboxSchema = z.strictObject({
     .record(z.string().max(256), z.string().max(4_096))
     .optional()
     .describe("added to the original's labels"),
+  serves_folders: z
+    .boolean()
+    .optional()
+    .describe("the caller serves the original's host folders to each copy"),
 });
 export type ForkSandboxRequest = z.infer<typeof forkSandboxSchema>;
 
@@ -284,7 +288,7 @@ export function withContainerFields(
   const working_dir = guest?.read_only === true ? main.working_dir : undefined;
   return {
     ...spec,
-    main_command: toMainCommand(main),
+    main_command: toMainCommand(main, template.main_command),
     ...(working_dir && { containers: [{ ...first, working_dir }, ...others] }),
   };
 }

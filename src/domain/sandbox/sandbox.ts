@@ -276,6 +276,7 @@ export const sandboxSchema = z.looseObject({
   auto_resume: z.boolean().optional(),
   auto_resume_timeout_s: sandboxTimeoutS.optional(),
   delete_after_s: sandboxTimeoutS.optional(),
+  delete_after_set_at: z.string().optional().describe("delete_after_s counts from no earlier time"),
   delete_when: z.enum(DELETE_CONDITIONS).optional(),
   timeout_pause_mode: pauseModeSchema.optional(),
   restart: shortTextSchema.optional().describe("the restart policy"),

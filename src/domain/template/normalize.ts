@@ -9,6 +9,7 @@ import { DEFAULT_COPIES, type CreateFromImageRequest } from "../records/request-
 import { closeAllowList } from "../guest/egress/network-change.ts";
 import { networkProblems } from "../guest/egress/network-rules.ts";
 import { securityProblems } from "./ignored-settings.ts";
+import type { FieldProblem } from "../base/errors.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
 
 /**
@@ -51,6 +52,7 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
     ...environmentProblems(request.container_overrides?.envs, "/container_overrides/envs"),
     ...securityProblems(request.container_overrides?.security_context, "/container_overrides"),
     ...labelProblems(request.labels),
+    ...instanceTypeProblems(request),
   );
   const { on_demand, copies, ...others } = request;
   assertNoProblems([...problems, ...copiesProblems(request)]);
@@ -60,7 +62,7 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
     ...rest,
     ...storedSizes(rest),
     ...(network && { cube_network_config: network }),
-    instance_type: request.instance_type?.trim() || "cubebox",
+    instance_type: INSTANCE_TYPE,
     network_type: request.network_type?.trim() || "tap",
     exposed_ports: [...new Set(request.exposed_ports ?? [])].sort((a, b) => a - b),
     ...(enable_ivshmem === true ? { enable_ivshmem } : {}),
@@ -108,3 +110,15 @@ export function parseMemoryMib(text: string): number | undefined {
   const mib = bytes === undefined ? 0 : Math.floor(bytes / 1024 ** 2);
   return mib > 0 && Number.isSafeInteger(mib) ? mib : undefined;
 }
+
+/** CubeSandbox chooses nodes by their type. All our nodes have this one. */
+const INSTANCE_TYPE = "cubebox";
+
+export const instanceTypeProblems = ({
+  instance_type = "",
+}: {
+  readonly instance_type?: string | undefined;
+}): FieldProblem[] =>
+  ["", INSTANCE_TYPE].includes(instance_type.trim())
+    ? []
+    : [{ pointer: "/instance_type", detail: `must be ${INSTANCE_TYPE}, the type of all nodes` }];

@@ -12,7 +12,7 @@ import { templateEgressProblems } from "../guest/egress/egress.ts";
 import { closeAllowList } from "../guest/egress/network-change.ts";
 import { networkProblems } from "../guest/egress/network-rules.ts";
 import { ignoredSettingProblems } from "./ignored-settings.ts";
-import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
+import { instanceTypeProblems, parseCpuMillis, parseMemoryMib } from "./normalize.ts";
 import type { Random } from "../base/effects.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, environmentProblems } from "../base/request-rules.ts";
 import { sandboxRequestSchema, type SandboxRequest } from "../records/request-schema.ts";
@@ -53,6 +53,7 @@ export function prepareRequest(request: CreateTemplateRequest, random: Random): 
     ...templateEgressProblems(request),
     ...ignoredSettingProblems(request),
     ...labelProblems(request.labels),
+    ...instanceTypeProblems(request),
     ...(artifact_id === "" ? [NO_ARTIFACT] : []),
   ]);
   const annotations = {

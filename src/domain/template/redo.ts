@@ -4,8 +4,10 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
+import { invalidField } from "../base/field-problems.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import { frozenFor } from "../guest/compat/frozen.ts";
+import { frozenFor, misfit } from "../guest/compat/frozen.ts";
+import type { NodeFact } from "../node/node-fact.ts";
 import type { JobPhase } from "../records/job.ts";
 import { isFailedReplica, latestGeneration, wantedGeneration } from "./replica.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
@@ -31,6 +33,10 @@ export const redoSchema = z.strictObject({
     .boolean()
     .optional()
     .describe("keep the root filesystem; fail if it would have to be rebuilt"),
+  discard_memory: z
+    .boolean()
+    .optional()
+    .describe("a commit gives up its sandbox's memory, and starts its image anew on all nodes"),
   registry_username: shortTextSchema.optional(),
   registry_password: z.string().max(4_096).optional(),
   wait: z.boolean().optional().describe("accepted and ignored: clients poll the job instead"),
@@ -44,6 +50,8 @@ export interface RedoPreview {
   readonly nodes: readonly string[];
   /** First phase to run. Results of earlier phases are kept. */
   readonly resume_phase: JobPhase;
+  /** The new replicas continue from a commit's memory. */
+  readonly keeps_memory?: boolean;
 }
 
 /**
@@ -71,6 +79,8 @@ export function deriveRedoMode(request: RedoRequest): RedoMode {
       meta: { errors: [{ pointer: "/redo_mode", detail }] },
     });
   }
+  if (request.discard_memory === true && mode !== "ALL")
+    throw invalidField("/discard_memory", "needs a redo on all nodes, so that they stay alike");
   return mode;
 }
 
@@ -144,6 +154,31 @@ export function assertRedoable(
   );
 }
 
+export const discardHint = (id: string): string =>
+  `give the memory up, and keep the files: templatecenter tpl redo ${id} --discard-memory`;
+
+/**
+ * A node that cannot run a commit's memory starts the image anew.
+ * @throws AppError redo_not_allowed if that would replace a replica with the memory
+ */
+export function assertKeepsMemory(
+  { template_id: id, frozen }: TemplateRecord,
+  replicas: readonly ReplicaStatus[],
+  findNode: (nodeId: string) => NodeFact | undefined,
+): void {
+  if (frozen === undefined) return;
+  for (const replica of replicas) {
+    const node = findNode(replica.node_id);
+    const hasMemory = misfit(frozen, { ...replica, driver: frozen.driver }) === undefined;
+    const reason = hasMemory && node !== undefined ? misfit(frozen, node) : undefined;
+    if (reason === undefined) continue;
+    const what = `${id} has a sandbox's memory, which ${replica.node_id} cannot run any more`;
+    throw new AppError("redo_not_allowed", `${what}: ${reason}`, {
+      meta: { hint: discardHint(id) },
+    });
+  }
+}
+
 export interface RedoPlan {
   readonly jobId: string;
   readonly mode: RedoMode;
@@ -153,6 +188,7 @@ export interface RedoPlan {
    * generation.
    */
   readonly generation: number;
+  readonly discardsMemory?: boolean | undefined;
 }
 
 /** Also exceeds failed attempts: a node does not retry a generation that failed there. */
@@ -185,6 +221,10 @@ export function applyRedo(template: TemplateRecord, plan: RedoPlan, at: string):
   return {
     ...rest,
     ...(Object.keys(generations).length === 0 ? {} : { generations }),
+    ...(template.frozen !== undefined &&
+      plan.discardsMemory !== true && {
+        frozen: { ...template.frozen, generation: plan.generation },
+      }),
     generation,
     desired_nodes: desired,
     job_id: plan.jobId,

@@ -4,6 +4,7 @@
  * replica is READY.
  */
 import type { NodeFact } from "../node/node-fact.ts";
+import { isInService } from "../records/template.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 
 type Generations = Pick<TemplateRecord, "generation" | "generations">;
@@ -50,6 +51,25 @@ export function replicaState({
 }: Pick<ReplicaStatus, "status" | "phase">): "READY" | "PENDING" | "FAILED" {
   if (status === "READY") return status;
   return MAKING.has(phase) ? "PENDING" : "FAILED";
+}
+
+type WithCompat = Pick<ReplicaStatus, "status" | "compat_status">;
+
+const isStale = ({ status, compat_status }: WithCompat): boolean =>
+  status === "READY" && compat_status === "STALE";
+
+/** The state that people read. The API has the compatibility in a field of its own. */
+export const describeReplicaState = (replica: WithCompat & Pick<ReplicaStatus, "phase">) =>
+  isStale(replica) ? "STALE" : replicaState(replica);
+
+/** Like `describeReplicaState`, for a template or snapshot. */
+export function describeStatus(saved: {
+  readonly status: string;
+  readonly replicas: readonly WithCompat[];
+}): string {
+  const ready = saved.replicas.filter(({ status }) => status === "READY");
+  if (!isInService(saved) || !ready.some(isStale)) return saved.status;
+  return ready.every(isStale) ? "STALE" : "PARTIALLY_STALE";
 }
 
 /** Reports whether a replica counts for the template's status: it serves, or is the wanted one. */

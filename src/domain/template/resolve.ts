@@ -161,7 +161,8 @@ function staleError(input: ResolveInput, nodes: readonly string[]): AppError {
   const node = input.nodes.get(nodes[0] ?? "");
   const replica = replicas.find(({ node_id }) => node_id === nodes[0]);
   const reason = node && misfit({ ...replica, driver: node.driver }, node);
-  const rest = kind === "snapshot" ? `: ${reason ?? "its memory cannot run"}` : " and needs redo";
+  const hasMemory = kind === "snapshot" || template.frozen !== undefined;
+  const rest = hasMemory ? `: ${reason ?? "its memory cannot run"}` : " and needs redo";
   const what = `${kind} ${template_id} is stale on nodes [${nodes.join(", ")}]${rest}`;
   const meta = { template_id, nodes, ...(!isOfImage(template) && { hint: bootHint(template_id) }) };
   return new AppError("template_stale_needs_redo", what, { meta });

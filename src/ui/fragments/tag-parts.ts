@@ -1,4 +1,5 @@
 /** Tags of a template, and the history of a tag. */
+import { describeStatus } from "../../domain/index.ts";
 import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
@@ -98,7 +99,7 @@ export const tagTable = (
       return html`<tr>
         <th scope="row"><a class="row" href="${tagPath(tag.name)}">${tag.name}</a></th>
         <td>${templateLink(tag.template_id, find)}</td>
-        <td>${template === undefined ? nothing : statusMark(status(template.status))}</td>
+        <td>${template === undefined ? nothing : statusMark(status(describeStatus(template)))}</td>
         <td>
           ${before === undefined ? html`<span class="dim">–</span>` : templateLink(before, find)}
           <div>${rollbackLink(tag)}</div>

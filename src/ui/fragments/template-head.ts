@@ -1,4 +1,5 @@
 import {
+  describeStatus,
   DEFAULT_ARCHITECTURE,
   type JobInfo,
   type TemplateInfo,
@@ -25,7 +26,7 @@ import { labelLinks } from "./labels.ts";
 
 /** Title of the page and of its browser tab. */
 export const templateTitle = (template: TemplateInfo): string =>
-  `${status(template.status).word}: ${templateName(template)}`;
+  `${status(describeStatus(template)).word}: ${templateName(template)}`;
 
 function actions(template: TemplateInfo, job: JobInfo | undefined): Html {
   const base = `/ui/templates/${template.template_id}`;
@@ -48,7 +49,7 @@ function actions(template: TemplateInfo, job: JobInfo | undefined): Html {
 
 /** Id: `template-head-TEMPLATE`. */
 export function templateHead(template: TemplateInfo, job: JobInfo | undefined, now: number): Html {
-  const state = status(template.status);
+  const state = status(describeStatus(template));
   return html`<div
     class="head"
     id="template-head-${template.template_id}"

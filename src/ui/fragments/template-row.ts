@@ -1,5 +1,5 @@
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
-import { isActiveJob } from "../../domain/index.ts";
+import { describeStatus, isActiveJob } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
 import { formatSize } from "../frame/format.ts";
@@ -52,7 +52,7 @@ export function templateRow(template: TemplateInfo, job: JobInfo | undefined, no
     ...labelNotes("templates", template.labels),
   ];
   return html`<tr id="template-row-${id}">
-    <td>${statusMark(status(template.status))}</td>
+    <td>${statusMark(status(describeStatus(template)))}</td>
     ${nameCell({ href: `/ui/templates/${id}`, name, id, selectionId: id })}
     <td>
       ${job !== undefined && isActiveJob(job) ? progressBar(job) : fitted(imageText(template))}

@@ -50,6 +50,7 @@ const SHAPES: Readonly<Record<string, Shape>> = {
   SNAPSHOTTING: "building",
   PARTIALLY_READY: "stale",
   STALE: "stale",
+  PARTIALLY_STALE: "stale",
   WARN: "stale",
   DRAINED: "stale",
   CLEANUP_PENDING: "deleting",

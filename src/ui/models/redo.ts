@@ -53,7 +53,9 @@ export function redoEffects(form: RedoForm, preview: RedoPreview): string[] {
   return [
     `${count(nodes.length, "node")} ${isSingle ? "makes its replica" : "make their replicas"} again: ` +
       `${shortList(nodes)}.`,
-    FROM[preview.resume_phase] ?? "The work continues where the last job stopped.",
+    preview.keeps_memory
+      ? "The root filesystem and the memory of the committed sandbox stay unchanged."
+      : (FROM[preview.resume_phase] ?? "The work continues where the last job stopped."),
     "Existing replicas stay in service until the new ones are ready. Running sandboxes continue.",
     form.memoryOnly
       ? "If no node that is up has the root filesystem, the redo fails without building anything."
@@ -80,7 +82,13 @@ export function tryPreview(preview: () => RedoPreview): TriedPreview {
     if (!isAppError(error) || error.row.status >= 500) throw error;
     if (error.code === "no_failed_template_replicas")
       return { obstacle: "No node has a replica that failed." };
-    return { obstacle: sentence(error.message) };
+    const { hint } = error.meta;
+    return {
+      obstacle: [error.message, typeof hint === "string" ? hint : []]
+        .flat()
+        .map(sentence)
+        .join(" "),
+    };
   }
 }
 

@@ -4,6 +4,8 @@
  */
 import { shortenImage, toImageTitle } from "../../domain/core.ts";
 import {
+  describeReplicaState,
+  isInService,
   IMAGE_JOB_PHASES,
   LOCAL_IMAGE_FORMS,
   durationText,
@@ -221,6 +223,9 @@ export function templateSentence(template: TemplateInfo, job: JobInfo | undefine
   const { ready, wanted } = replicaCounts(template);
   const nodes = `${ready} of ${count(wanted, "node")}`;
   if (job !== undefined && isActiveJob(job)) return jobSentence(job, now);
+  const stale = template.replicas.filter((replica) => describeReplicaState(replica) === "STALE");
+  if (stale.length > 0 && isInService(template))
+    return `Stale on ${stale.length} of ${count(wanted, "node")}, which cannot run the saved memory any more.`;
   if (template.on_demand === true && ["READY", "PARTIALLY_READY"].includes(template.status))
     return onDemandSentence(template);
   switch (template.status) {

@@ -1,7 +1,7 @@
 /**
  * Pages about snapshots of running sandboxes: the list with its filters, and a single snapshot.
  */
-import { TEMPLATE_STATUSES, durationText } from "../../domain/index.ts";
+import { describeStatus, TEMPLATE_STATUSES, durationText } from "../../domain/index.ts";
 import type { LineageEntry, Page, SnapshotInfo, SortableSnapshot } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
@@ -41,7 +41,7 @@ function copiesText({ replicas, copies }: SnapshotInfo): string {
 function snapshotRow(snapshot: SnapshotInfo, names: Names, now: number): Html {
   const { snapshot_id: id } = snapshot;
   return html`<tr id="snapshot-row-${id}">
-    <td>${statusMark(status(snapshot.status))}</td>
+    <td>${statusMark(status(describeStatus(snapshot)))}</td>
     ${nameCell({ href: `/ui/snapshots/${id}`, name: snapshotName(snapshot), id, selectionId: id })}
     <td>${fitted(names.sandbox(snapshot.origin_sandbox_id))}</td>
     <td>${fitted(snapshot.origin_node_id)}</td>
@@ -162,7 +162,7 @@ const actions = (snapshot: SnapshotInfo): Html => {
 };
 
 export const snapshotTitle = (snapshot: SnapshotInfo): string =>
-  `${status(snapshot.status).word}: ${snapshotName(snapshot)}`;
+  `${status(describeStatus(snapshot)).word}: ${snapshotName(snapshot)}`;
 
 /** Id: `snapshot-head-SNAPSHOT`. */
 export const snapshotHead = (snapshot: SnapshotInfo, names: Names): Html =>
@@ -170,12 +170,13 @@ export const snapshotHead = (snapshot: SnapshotInfo, names: Names): Html =>
     class="head"
     id="snapshot-head-${snapshot.snapshot_id}"
     data-title="${snapshotTitle(snapshot)}"
-    data-tone="${status(snapshot.status).tone}"
+    data-tone="${status(describeStatus(snapshot)).tone}"
   >
     <div>
       <p class="crumb"><a href="/ui/snapshots">Snapshots</a></p>
       <h1>
-        ${snapshotName(snapshot)} ${statusMark(status(snapshot.status))} ${protectedMark(snapshot)}
+        ${snapshotName(snapshot)} ${statusMark(status(describeStatus(snapshot)))}
+        ${protectedMark(snapshot)}
       </h1>
       <p class="lead">${snapshotSentence(snapshot, names)}</p>
     </div>

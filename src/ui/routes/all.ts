@@ -7,6 +7,7 @@ import { csrf } from "hono/csrf";
 import { HTTPException } from "hono/http-exception";
 import { secureHeaders } from "hono/secure-headers";
 import {
+  describeStatus,
   AppError,
   callerKey,
   errorText,
@@ -405,7 +406,7 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
     const name = templateTitle(template);
     return ui.show(c, {
       title: name,
-      tone: status(template.status).tone,
+      tone: status(describeStatus(template)).tone,
       section: "templates",
       path: `/ui/templates/${template.template_id}`,
       jsonUrl: url,

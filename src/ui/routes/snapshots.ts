@@ -1,6 +1,6 @@
 /** Pages about snapshots of running sandboxes. */
 import type { Hono } from "hono";
-import { isAppError } from "../../domain/index.ts";
+import { describeStatus, isAppError } from "../../domain/index.ts";
 import type { LineageEntry, Services } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -87,7 +87,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
       tools.redirectToJson(c, jsonUrl) ??
       ui.show(c, {
         title: snapshotTitle(snapshot),
-        tone: status(snapshot.status).tone,
+        tone: status(describeStatus(snapshot)).tone,
         section: "snapshots",
         path: `/ui/snapshots/${id}`,
         jsonUrl,

@@ -68,8 +68,8 @@ export async function* writeMemory(
 }
 
 /**
- * Lets the redo that follows continue from the commit's memory, which the redo would otherwise
- * discard. That is the backup's memory, or else the memory that the cluster still has.
+ * Lets the redo that follows continue from the commit's memory, also if a member of 0.5.0 leads that
+ * redo. That is the backup's memory, or else the memory that the cluster still has.
  */
 export async function restoreMemory(
   { records, catalog }: NodeDeps<"records" | "catalog">,

@@ -3,6 +3,7 @@ import {
   CLUSTER,
   DEFAULT_GUEST_SUBNET,
   SUBNET_VERSION,
+  assertFoldersServed,
   assertMayRun,
   assertNetworkChange,
   assertNoProblems,
@@ -75,6 +76,9 @@ export class StartSources {
       const unlessBooted = this.#startsFromImage(templateId) ? "image" : undefined;
       const originId =
         made.snapshot.snapshotId === undefined ? templateId : made.snapshot.templateId;
+      const isFrozen = this.#isFrozen(templateId, made.generation);
+      if (isFrozen && request.boot !== true)
+        assertFoldersServed("start", { ...template, id: templateId }, request);
       return start({
         request: completeOwner(request),
         from: request.boot === true ? "disk" : unlessBooted,
@@ -85,7 +89,7 @@ export class StartSources {
         effective: applyRequest(withEgress, request, caller),
         startedBy: { started_by: actor, token_id: caller?.token_id, ...projectField(caller) },
         ...made,
-        isFrozen: this.#isFrozen(templateId, made.generation),
+        isFrozen,
         ...(signal === undefined ? {} : { signal }),
       });
     });

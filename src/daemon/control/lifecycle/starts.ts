@@ -337,7 +337,7 @@ export class SandboxStarts {
   /** Writes the command, its start and the wanted state at once, so that a crash leaves all or none. */
   async #storeMain(id: string, guest: GuestAccess, request: StartProcessRequest) {
     const { sandboxes, clock } = this.#deps;
-    const main_command = toMainCommand(request);
+    const main_command = toMainCommand(request, sandboxes.running(id).spec.main_command);
     const wanted: Wanted = { state: "command", cause: "request", boots_idle: true };
     let before = sandboxes.running(id);
     await sandboxes.update(id, () => {

@@ -4,8 +4,10 @@
  */
 import {
   AppError,
+  discardHint,
   errorText,
   frozenFor,
+  isAppError,
   misfit,
   type ArtifactRecord,
   type Clock,
@@ -42,8 +44,9 @@ export const isPublished = ({ records }: Pick<FrozenDeps, "records">, frozen: Fr
 
 /**
  * Returns a function that assembles the replica from the other node's files, if they fit this node.
- * Returns undefined if the guest has to be booted instead, which only a template allows.
- * @throws AppError like `fetchFrozen`, for a snapshot
+ * Returns undefined if the guest has to be booted instead. A snapshot never allows that, and a
+ * commit only on a node that cannot run its memory.
+ * @throws AppError like `fetchFrozen`, for a snapshot or a commit
  */
 export async function deliverFrozen(
   deps: FrozenDeps,
@@ -52,7 +55,7 @@ export async function deliverFrozen(
     readonly generation: number;
     readonly dir: string;
     readonly signal: AbortSignal;
-    /** The node that has offered the files. */
+    /** The node that has offered the files of its boot. Absent for the files of the record. */
     readonly holder?: string | undefined;
     /** Called with the reason when the guest is booted instead. */
     readonly onBoot: (reason: string) => void;
@@ -63,6 +66,8 @@ export async function deliverFrozen(
   if (frozen === undefined) return undefined;
   const boots = (error: unknown): undefined => {
     if (template.kind === "snapshot" || signal.aborted) throw error;
+    if (options.holder === undefined && !isAppError(error, "snapshot_incompatible"))
+      throw toMissingMemory(template, error);
     onBoot(errorText(error));
   };
   try {
@@ -80,6 +85,13 @@ export async function deliverFrozen(
     return boots(error);
   }
 }
+
+const toMissingMemory = ({ template_id: id }: TemplateRecord, cause: unknown): AppError =>
+  new AppError(
+    isAppError(cause) ? cause.code : "snapshot_failed",
+    `the memory of the commit cannot be used: ${errorText(cause)}. If it is lost, ${discardHint(id)}`,
+    { cause },
+  );
 
 /** Call this before fetching anything. @throws AppError snapshot_incompatible */
 export async function assertFits(

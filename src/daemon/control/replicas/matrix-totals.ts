@@ -15,7 +15,7 @@ interface MatrixTotals {
 
 /** The fields of a node that decide about its replicas. */
 export const compatTraits = (node: NodeFact): unknown[] => [
-  ...[node.node_ip, node.healthy, node.instance_type, node.guest_image_version],
+  ...[node.node_ip, node.healthy, node.guest_image_version],
   ...[node.agent_version, node.kernel_version, node.versions_extra, node.guest_support],
 ];
 

@@ -62,6 +62,7 @@ export async function submitCommit(
   assertNodeCapability(node, "commit");
   if (node && request.create_request?.cube_network_config)
     assertUpgraded([node], "adding to a sandbox's rules");
+  if (request.tags !== undefined) assertUpgraded(nodes.all(), "a commit with tags");
   assertWritable(node_id, await findStorageForWrite(deps, node));
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);
@@ -97,6 +98,7 @@ function newJob(
       ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
       ...(request.mode === "filesystem" && { snapshot_mode: request.mode }),
       commit: storedCommit(request),
+      ...(request.tags !== undefined && { names_images: true }),
       ...(Object.keys(storage).length > 0 && { commit_storage: storage }),
       instance_type: "cubebox",
       phase: "SNAPSHOTTING",

@@ -1,8 +1,8 @@
 /**
  * Commits a sandbox, on its node: snapshots memory and disk in one pause, writes the disk to a root
  * filesystem of its own, and publishes both. The template's record then lets every wanted node make
- * a replica. Where the snapshot fits, the guest continues from its memory; elsewhere, and after a
- * redo, it boots from the root filesystem. The mode `filesystem` publishes only the disk. On a node
+ * a replica. Where the snapshot fits, the guest continues from its memory; elsewhere it boots from
+ * the root filesystem. The mode `filesystem` publishes only the disk. On a node
  * with packs, the root filesystem consists of the parent's chunks and the changed chunks.
  */
 import { createHash } from "node:crypto";
@@ -15,11 +15,12 @@ import {
   type Frozen,
   type JobPhase,
   type JobRecord,
-  type Owned,
+  type SandboxInfo,
   type StorageOptions,
   type SandboxRequest,
   type TemplateRecord,
   areAllUpgraded,
+  assertFoldersServed,
   assertNoProblems,
   committedSpec,
   copiesProblems,
@@ -27,7 +28,6 @@ import {
   getArchitecture,
   mergeRequest,
   parseCommitRequest,
-  projectField,
   sortKeys,
   startsFromBase,
   storageOptions,
@@ -54,6 +54,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstNodes } from "../records/nodes.ts";
 import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import { describeSavedSandbox, toSavedRequest } from "./saved-record.ts";
 
 export interface CommitWorkDeps
   extends ChangesDeps, Pick<DerivedPackageDeps, "listPackages">, NodeDeps<"nodes"> {
@@ -109,6 +110,7 @@ export async function commitSandbox(
   steps.signal.throwIfAborted();
   await steps.enter("SNAPSHOTTING", 10);
   const { info, spec: own } = sandboxes.running(sandboxId);
+  if (!isDiskOnly(job)) assertFoldersServed("commit", { ...own, id: sandboxId });
   const { spec, volumeBytes } = isDiskOnly(job)
     ? { spec: withoutFields(own, "saved_volumes"), volumeBytes: 0 }
     : await sandboxes.planSnapshot(sandboxId);
@@ -174,7 +176,7 @@ export async function commitSandbox(
     const { artifact_id: artifactId, data_bytes } = made.artifact;
     await deps.templateQuota.within(
       { ...template, memoryMib, usesBase, artifactId, dataBytes: data_bytes + volumeBytes },
-      () => define(deps, job, { ...made, parent, parentId, storage, warning, owner: info }),
+      () => define(deps, job, { ...made, parent, storage, warning, sandbox: info }),
     );
   } finally {
     reservation.release();
@@ -227,8 +229,8 @@ async function publish(
   const { resource_id: id } = job;
   const { parent, parentArtifact, spec, warning } = origin;
   const requested = withoutFields(parseCommitRequest(job).create_request ?? {}, "saved_volumes");
-  // The template's sandboxes get main commands of their own.
-  const { main_command: _ofSandbox, client_data: _ofClient, egress: _ofProject, ...kept } = spec;
+  // Unlike a snapshot, a template may be shared with those who must not have the project's secrets.
+  const kept = withoutFields(toSavedRequest(spec, job), "client_data", "egress");
   const request = committedSpec(mergeRequest(requested, kept), id);
   const fingerprint = sha256(JSON.stringify(sortKeys(request)));
   const artifactId = toArtifactId(fingerprint);
@@ -328,46 +330,33 @@ async function publishFiles(
 
 /** Writes the record. From then on it is a template like any other. */
 async function define(
-  { records, nodes, facts, clock }: CommitWorkDeps,
+  { records, nodes, clock }: CommitWorkDeps,
   job: JobRecord,
   made: Made & {
     readonly parent: TemplateRecord | undefined;
-    readonly parentId: string;
     readonly storage: StorageOptions;
-    /** The sandbox: its template stays in its project, whoever has requested the commit. */
-    readonly owner: Owned;
+    readonly sandbox: SandboxInfo;
     readonly warning: string;
   },
 ): Promise<void> {
-  const { artifact, frozen, request, parent, parentId, warning } = made;
-  const { display_name, labels = {}, distribution_scope: scope = [] } = parseCommitRequest(job);
+  const { artifact, frozen, request, parent, warning } = made;
+  const { labels = {}, distribution_scope: scope = [] } = parseCommitRequest(job);
   const at = timestampNow(clock);
   const placement = { distribution_scope: scope, ...made.storage };
   const record: TemplateRecord = {
-    template_id: job.resource_id,
-    instance_type: parent?.instance_type ?? job.instance_type,
-    version: parent?.version ?? "v2",
+    ...describeSavedSandbox(job, made.sandbox, parent),
     kind: "template",
     status: "PENDING",
-    ...(display_name === undefined ? {} : { display_name }),
-    ...projectField(made.owner),
     // Whoever has shared the parent, or a template of this name, has not shared the sandbox's data.
     shared: false,
     labels,
-    origin_sandbox_id: job.sandbox_id ?? "",
-    origin_node_id: facts.nodeId,
-    parent_id: parentId,
     rootfs_size_bytes_at_snapshot: artifact.ext4_size_bytes,
     ...(frozen && { frozen }),
     artifact_id: artifact.artifact_id,
-    ...(parent?.image_info === undefined ? {} : { image_info: parent.image_info }),
     ...(warning === "" ? {} : { warning }),
-    job_id: job.job_id,
-    generation: FIRST,
     desired_nodes: firstNodes(nodes.all(), placement, artifact, getArchitecture(request)),
     ...placement,
     request,
-    last_error: "",
     created_at: job.created_at,
     updated_at: at,
   };

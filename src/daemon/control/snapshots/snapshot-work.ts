@@ -17,7 +17,6 @@ import {
   isAppError,
   isSandboxJob,
   timestampNow,
-  projectField,
   snapshotOperation,
   type DriverSnapshot,
   type Entry,
@@ -40,6 +39,7 @@ import { activeJobIds, templateIds } from "../records/records.ts";
 import { commitSandbox, type CommitSteps, type CommitWorkDeps } from "./commit-work.ts";
 import { deliver, type DeliveryWorkDeps } from "./delivery-work.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
+import { describeSavedSandbox, toSavedRequest } from "./saved-record.ts";
 import { changeStatus, failSandboxJob, type SandboxJobDeps } from "./sandbox-jobs.ts";
 
 export interface SnapshotWorkDeps
@@ -217,31 +217,20 @@ export class SnapshotsWorker {
     }
     const at = this.#now();
     const record: TemplateRecord = {
-      template_id: id,
-      instance_type: parent.instance_type,
-      version: parent.version,
+      ...describeSavedSandbox(job, info, parent),
       kind: "snapshot",
       status: "CREATING",
-      ...(job.display_name === undefined ? {} : { display_name: job.display_name }),
-      ...projectField(info),
       ...(info.token_id === undefined ? {} : { origin_token_id: info.token_id }),
       // Labels also travel in bundles.
       labels: completeOwner({ owner: job.snapshot_owner, labels: {} }).labels,
-      origin_sandbox_id: sandboxId,
-      origin_node_id: facts.nodeId,
-      parent_id: parentId,
       storage_backend: STORAGE_BACKEND,
       retain: true,
       ...(parent.artifact_id === undefined ? {} : { artifact_id: parent.artifact_id }),
-      ...(parent.image_info === undefined ? {} : { image_info: parent.image_info }),
-      job_id: job.job_id,
-      generation: 1,
       desired_nodes: [facts.nodeId],
       distribution_scope: [facts.nodeId],
       ...(job.snapshot_copies === undefined ? {} : { copies: job.snapshot_copies }),
       ...(job.snapshot_expire_after_s ? { expire_after_s: job.snapshot_expire_after_s } : {}),
-      request: { ...spec, template_id: id },
-      last_error: "",
+      request: toSavedRequest(spec, job),
       created_at: at,
       updated_at: at,
     };

@@ -305,7 +305,8 @@ export async function requestRedo(
       );
     }
     const mode = (job.redo_mode ?? "ALL") as RedoMode;
-    const requested = applyRedo(current, { jobId, mode, targets, generation }, run.now());
+    const plan = { jobId, mode, targets, generation, discardsMemory: job.discard_memory };
+    const requested = applyRedo(current, plan, run.now());
     return changed ? { ...requested, ...madeFrom(job, rebuilt.artifact, current) } : requested;
   });
   if (template === undefined) throw new AppError("template_not_found", `template ${id} is gone`);

@@ -11,7 +11,10 @@ import {
   type Scoped,
   type TemplateRecord,
   type TemplateService,
+  assertKeepsMemory,
   assertRedoable,
+  assertUpgraded,
+  awaitsRestore,
   chooseResumePhase,
   deriveRedoMode,
   firstHolders,
@@ -143,7 +146,13 @@ function findRedo(
   if (template && artifact) assertNoHolderAway(deps, template, artifact);
   const targets = targetsOfRedo(nodes, placement, replicas, { mode, scope, artifact });
   const selected = replicas.filter((replica) => targets.includes(replica.node_id));
-  return { id, template, jobs, mode, targets, resume: chooseResumePhase(latest, selected) };
+  const keepsMemory = template?.frozen !== undefined && request.discard_memory !== true;
+  if (keepsMemory) assertKeepsMemory(template, selected, (node) => nodes.get(node));
+  // 0.5.0 keeps the memory only if a restore has prepared the record for that.
+  if (keepsMemory && !awaitsRestore(template))
+    assertUpgraded(nodes.all(), "a redo that keeps a commit's memory");
+  const resume = chooseResumePhase(latest, selected);
+  return { id, template, jobs, mode, targets, resume, keepsMemory };
 }
 
 /**
@@ -155,8 +164,8 @@ export function previewRedo(
   idOrName: string,
   request: RedoRequest,
 ): RedoPreview {
-  const { mode, targets, resume } = findRedo(deps, idOrName, request);
-  return { mode, nodes: targets, resume_phase: resume };
+  const { mode, targets, resume, keepsMemory } = findRedo(deps, idOrName, request);
+  return { mode, nodes: targets, resume_phase: resume, keeps_memory: keepsMemory };
 }
 
 /**
@@ -320,6 +329,7 @@ function newRedoJob(
       redo_mode: mode,
       ...(scope.length === 0 ? {} : { redo_scope: scope }),
       ...(request.memory_only === true ? { memory_only: true } : {}),
+      ...(request.discard_memory === true ? { discard_memory: true } : {}),
       // Tells the worker that the template had a record. If it is missing then, it was deleted.
       ...(template === undefined ? {} : { of_template: true }),
       ...(artifactId === undefined ? {} : { artifact_id: artifactId }),

@@ -2,6 +2,7 @@
 import {
   AppError,
   CLUSTER,
+  parseCommitRequest,
   parseStoredBuild,
   claimName,
   isForgotten,
@@ -317,13 +318,16 @@ export async function claimTemplateName(
   return ownsName(tag, id) ? "" : `the name ${name} stays with ${tag?.template_id ?? ""}`;
 }
 
-/** Points the tags of a build, or the name of a pull, to its template. A redo changes no tags. */
+/** Points the tags of a build or commit, or the name of a pull, to its template. A redo changes no tags. */
 export async function claimTags(records: Records, job: JobRecord, at: string): Promise<void> {
-  const { job_id: id, template_id: templateId, project } = job;
+  const { job_id: id, template_id: templateId } = job;
   const template = records.get("template", templateId);
+  // The operator may commit a project's sandbox.
+  const { project } = template ?? job;
   await claimPulledName(records, job, template, at);
   if (job.operation === "REDO") return;
-  for (const tag of parseStoredBuild(job)?.tags ?? []) {
+  const request = job.operation === "COMMIT" ? parseCommitRequest(job) : parseStoredBuild(job);
+  for (const tag of request?.tags ?? []) {
     const name = qualifiedName(project, tag);
     const change = { name, id, actor: `job:${id}`, at };
     await records.update("tag", name, (current) => promoteTag(current, templateId, change));

@@ -48,9 +48,9 @@ function requestHeaders(spec: RouteSpec): z.ZodObject {
     }),
   };
   const all = Object.entries({ ...common, ...spec.headers });
-  return z.object(
-    Object.fromEntries(all.map(([name, about]) => [name, text.optional().describe(about)])),
-  );
+  // describe() would repeat each description in the parameter's schema.
+  const header = (description: string) => text.optional().openapi({ param: { description } });
+  return z.object(Object.fromEntries(all.map(([name, about]) => [name, header(about)])));
 }
 
 function operationId({ method, path }: RouteSpec): string {

@@ -1,5 +1,6 @@
 /** A sandbox's main command, as it is stored for later starts. */
 import { z } from "zod";
+import { pickFields, withoutUndefined } from "../../base/fields.ts";
 import { AppError } from "../../base/errors.ts";
 import { invalidField } from "../../base/field-problems.ts";
 import { LIMITS } from "../../base/limits.ts";
@@ -66,7 +67,7 @@ export const mainCommandSchema = mainRequestSchema
 type MainCommand = z.infer<typeof mainCommandSchema>;
 
 /** @throws AppError invalid_request if the request has a timeout, or is too large to be stored */
-export function toMainCommand(request: StartProcessRequest): MainCommand {
+export function toMainCommand(request: StartProcessRequest, earlier?: MainCommand): MainCommand {
   if (request.timeout_s !== undefined)
     throw invalidField(
       "/timeout_s",
@@ -77,7 +78,12 @@ export function toMainCommand(request: StartProcessRequest): MainCommand {
     const limit = `may have ${LIMITS.requestBodyBytes} bytes as JSON, not ${bytes}`;
     throw new AppError("invalid_request", `a main command is stored, and ${limit}`);
   }
-  const { main: _main, env: _env, command, ...rest } = request;
+  const { main: _main, env: _env, command, ...given } = request;
+  // They are the sandbox's, and hold for all its commands.
+  const rest = {
+    ...(earlier && pickFields(earlier, ["user", "working_dir"])),
+    ...withoutUndefined(given),
+  };
   if (shortCommandSchema.safeParse(command).success) return { ...rest, command };
   return { ...rest, command: PLACEHOLDER, long: { command } };
 }

@@ -10,8 +10,8 @@ import { evaluateCompat, versionDeltas, findExtraNeed, type PublishedVersions } 
 
 export const frozenSchema = z.looseObject({
   /**
-   * Generation of the template that uses these files. A redo requests later generations, which are
-   * booted.
+   * The last generation of the template that uses these files. A redo that discards the memory
+   * requests a later generation, which is booted.
    */
   generation: z.number().int().nonnegative(),
   /** Template of the frozen sandbox; blank once these files are that template's own. */
@@ -51,7 +51,7 @@ interface Holder {
 
 /** Gives the files for a replica of that generation; undefined if the replica is booted instead. */
 export const frozenFor = (template: Holder, generation: number): Frozen | undefined =>
-  template.kind === "snapshot" || template.frozen?.generation === generation
+  template.kind === "snapshot" || generation <= (template.frozen?.generation ?? -1)
     ? template.frozen
     : undefined;
 
