@@ -1,5 +1,4 @@
 /** Layers between three real daemons. Each test continues from the one before it. */
-import { readFileSync } from "node:fs";
 import { rm, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
@@ -121,9 +120,8 @@ test(
     const held = (await b.names(`copies/${folder}`)).map((name) => ({
       path: join(b.dataDir, "copies", folder, name),
     }));
-    const layers = held.filter(
-      ({ path }) => readFileSync(path).subarray(0, 3).toString() === "QFI",
-    );
+    const starts = await Promise.all(held.map(({ path }) => readStart(path, 3)));
+    const layers = held.filter((_, index) => starts[index]?.toString() === "QFI");
     const damaged = [
       await damageText(layers, "held\nheld"),
       await damageText(

@@ -1,6 +1,7 @@
 /** The part of the composition root that keeps the disk from filling up. */
 import { join } from "node:path";
 import { isDiskFull, CHUNK_STORE_FOLDER } from "../../domain/index.ts";
+import { BASES_FOLDER } from "../../runtime/vm/folders/sandbox-folders.ts";
 import { commitDeletions } from "../../system/file-systems.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
 import { ImageDrops } from "../control/artifacts/image-drops.ts";
@@ -144,6 +145,7 @@ export function createDisk(
       join(dirs.artifacts, "sha256"),
       join(dirs.artifacts, CHUNK_STORE_FOLDER),
       dirs.builds,
+      join(dirs.sandboxes, BASES_FOLDER),
       ...listContentFolders(dataDir),
     ],
     collectFiles: () => collectPrunedFiles(reclaiming, [dirs.artifacts, dirs.builds]),

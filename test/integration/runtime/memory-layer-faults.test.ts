@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { MAX_PACKS } from "../../../src/runtime/memory/saved-memory.ts";
 import { webGuest } from "../../support/guest.ts";
 import { SmallDisk } from "../../support/small-disk.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
@@ -34,7 +35,7 @@ test("a layer does not grow along 100 pauses and 20 forks of forks", SLOW, async
   const sizes = [];
   for (let round = 1; round <= 100; round++) {
     const { bytes, packs } = await pause(on, id);
-    expect(packs.length).toBeLessThanOrEqual(4);
+    expect(packs.length).toBeLessThanOrEqual(MAX_PACKS);
     sizes.push(bytes);
     await on.compact(id);
     await on.content.collect();
