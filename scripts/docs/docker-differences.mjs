@@ -19,7 +19,7 @@ export async function differencesPage() {
       "The [limits](../use/docker.md#limits) also cover commands that the test does not run.",
     toTable(Object.values(ACCEPTED)),
     "## Descriptions and events",
-    "The test does not compare these values.",
+    "The test compares every field of a container's description, but not these values.",
     toTable(UNCOMPARED),
   );
 }

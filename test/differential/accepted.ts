@@ -10,6 +10,8 @@ interface Difference {
   readonly step?: RegExp;
   /** The product's refusal, after which the reference skips the step. Without it, both skip it. */
   readonly error?: RegExp;
+  /** Matches `PATH: VALUE` in a container's description. */
+  readonly field?: RegExp;
 }
 
 const TABLE = {
@@ -181,6 +183,7 @@ export const UNCOMPARED: readonly Difference[] = [
     subject: "`MacAddress` in a container's first network",
     reference: "differs between containers",
     product: "is the same for all containers that choose no address",
+    field: /^NetworkSettings\..*MacAddress:/,
   },
   {
     subject: "`MacAddress` in further networks",
@@ -193,6 +196,70 @@ export const UNCOMPARED: readonly Difference[] = [
     reference: "leads to the host",
     product:
       "is the address from which the clients of published ports come; on the default bridge it is `127.0.0.1`, where these ports listen",
+    field: /^NetworkSettings\..*Gateway:/,
+  },
+  {
+    subject: "a container's addresses, and the ids of its endpoints",
+    reference: "are from `172.17.0.0/16` and the following ranges, while the container runs",
+    product:
+      "are from ranges of 256 addresses; in a created network, a stopped container keeps its address",
+    field: /^NetworkSettings\..*(IPAddress|IPPrefixLen|EndpointID|NetworkID):/,
+  },
+  {
+    subject: "the host's address of a published port that names none",
+    reference: "is `0.0.0.0` and `::`",
+    product: "is `127.0.0.1`",
+    field: /^NetworkSettings\.Ports\..*\.Host(Ip|Port):/,
+  },
+  {
+    subject: "`Config.Hostname`, unless it is chosen",
+    reference: "is the container's short id",
+    product: "is the sandbox's id",
+    field: /^Config\.Hostname: "(SHORT_ID|sb-\w+)"/,
+  },
+  {
+    subject:
+      "`State.Pid`, `SandboxID`, `SandboxKey`, `LogPath`, the paths of name files, and a volume's `Source`",
+    reference: "name processes and files of the host",
+    product: "are 0 or blank",
+    field:
+      /^(State\.Pid|NetworkSettings\.Sandbox\w+|(Log|ResolvConf|Hostname|Hosts)Path):|\.Source: "(.*_data)?"/,
+  },
+  {
+    subject: "`Driver` and `GraphDriver`",
+    reference: "name the storage driver and its folders",
+    product: "name `templatecenter`",
+    field: /^(Graph)?Driver\b/,
+  },
+  {
+    subject: "a mount's `Mode`",
+    reference: "repeats the mount's options",
+    product: "is blank; `RW` says whether the mount is writable",
+    field: /^Mounts\.\d+\.Mode:/,
+  },
+  {
+    subject: "`ShmSize`, unless it is chosen",
+    reference: "is 64 MiB",
+    product: "is 0, and `/dev/shm` can take half of the memory",
+    field: /^HostConfig\.ShmSize: (0|67108864)$/,
+  },
+  {
+    subject: "`MaskedPaths`, `ReadonlyPaths`, `MemorySwap`, `OomKillDisable` and `CgroupnsMode`",
+    reference: "have defaults that depend on the host's kernel",
+    product: "have no effect, and show what the client has sent",
+    field: /^HostConfig\.((Masked|Readonly)Paths|MemorySwap|OomKillDisable|CgroupnsMode)\b/,
+  },
+  {
+    subject: "an endpoint's `Aliases`",
+    reference: "include the container's short id, before API 1.45",
+    product: "are only the chosen aliases; `DNSNames` has the short id",
+    field: /\.Aliases(: (null|\[\])|\.\d+: "SHORT_ID")$/,
+  },
+  {
+    subject: "`ExecIDs`",
+    reference: "lists the commands of `exec`",
+    product: "is null",
+    field: /^ExecIDs\b/,
   },
   {
     subject: "`SizeRw`",
@@ -238,3 +305,6 @@ export const UNCOMPARED: readonly Difference[] = [
     product: "are not sent",
   },
 ];
+
+export const isAcceptedField = (line: string): boolean =>
+  UNCOMPARED.some(({ field }) => field?.test(line));

@@ -3,6 +3,7 @@ import type { Dice } from "../support/dice.ts";
 import { isAcceptedRefusal, isLeftOut } from "./accepted.ts";
 import { withCircumstances } from "./circumstances.ts";
 import { LIST_FILES, PREPARE, drawContainerStep, toCopyOut } from "./container-steps.ts";
+import { compareDescriptions } from "./descriptions.ts";
 import { type EngineState, describeState, readState } from "./engine-state.ts";
 import type { Engine } from "./engine.ts";
 import { type Results, assertEqual, awaitEqual } from "./finding.ts";
@@ -39,6 +40,9 @@ export class ContainerSequence implements Sequence {
     for (const { name, status } of this.#state.containers)
       if (status === "paused") await this.run(`docker unpause ${name}`);
     for (const { name, status } of this.#state.containers) {
+      await awaitEqual(`the description of ${name}`, () =>
+        compareDescriptions(this.#product, this.#reference, name),
+      );
       await this.#observe(
         status === "running" ? `docker exec -u 0 ${name} ${LIST_FILES}` : toCopyOut(name, "/own"),
       );

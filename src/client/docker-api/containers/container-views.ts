@@ -7,6 +7,13 @@ import {
   wantsRestart,
 } from "../../../domain/index.ts";
 import type { Container } from "./containers.ts";
+import {
+  CONTAINER_DEFAULTS,
+  NETWORK_DEFAULTS,
+  describeConfig,
+  describeHostConfig,
+  getNetworkMode,
+} from "./description-defaults.ts";
 import { toBridgeAddress, toEndpoints } from "./endpoint-views.ts";
 import { describeStartError } from "../protocol/errors.ts";
 import { toImageId } from "../protocol/ids.ts";
@@ -79,15 +86,7 @@ const listOpenPorts = ({ sandbox, ports }: Container) =>
   isMainRunning(sandbox) && sandbox.forked_from === undefined ? ports : [];
 
 export function inspectContainer(container: Container, nowMs: number) {
-  const {
-    id,
-    name,
-    labels,
-    sandbox,
-    stored,
-    entrypointLength,
-    config: { HostConfig, NetworkingConfig: _networks, ...config },
-  } = container;
+  const { id, name, labels, sandbox, stored, entrypointLength, config } = container;
   const command = stored.main?.command ?? [];
   const Ports: Record<string, object[] | null> = {};
   for (const port of isMainRunning(sandbox) ? Object.keys(config.ExposedPorts ?? {}) : [])
@@ -95,6 +94,7 @@ export function inspectContainer(container: Container, nowMs: number) {
   for (const { host, local, ...port } of listOpenPorts(container))
     (Ports[toPortKey(port)] ??= []).push({ HostIp: host, HostPort: String(local) });
   return {
+    ...CONTAINER_DEFAULTS,
     Id: id,
     Name: `/${name}`,
     Created: sandbox.created_at,
@@ -103,31 +103,18 @@ export function inspectContainer(container: Container, nowMs: number) {
     State: toContainerState(container, nowMs),
     Image: container.imageId ?? toImageId(sandbox.variant_of ?? sandbox.template_id),
     RestartCount: sandbox.restart_count ?? 0,
-    Driver: "templatecenter",
-    Platform: "linux",
     Mounts: toMounts(container),
     Config: {
-      Tty: false,
-      OpenStdin: false,
-      ...config,
+      ...describeConfig(config),
       Hostname: config.Hostname || sandbox.sandbox_id,
       Env: [...listOwnVariables(container).map((entry) => entry.join("=")), ...(config.Env ?? [])],
       Entrypoint: entrypointLength === 0 ? null : command.slice(0, entrypointLength),
       Cmd: command.slice(entrypointLength),
       Labels: labels,
     },
-    HostConfig: {
-      NetworkMode: "default",
-      Runtime: config["Runtime"],
-      PortBindings: {},
-      RestartPolicy: { Name: "no", MaximumRetryCount: 0 },
-      ...HostConfig,
-      LogConfig: {
-        Type: HostConfig.LogConfig?.Type || "json-file",
-        Config: HostConfig.LogConfig?.Config ?? {},
-      },
-    },
+    HostConfig: describeHostConfig(config),
     NetworkSettings: {
+      ...NETWORK_DEFAULTS,
       ...toBridgeAddress(container),
       Ports,
       Networks: toEndpoints(container),
@@ -175,7 +162,7 @@ export function summarizeContainer(container: Container, nowMs: number) {
       sandbox.unreachable === true
         ? `Unknown (node ${sandbox.node_id} does not respond)`
         : describeStatus(state, nowMs),
-    HostConfig: { NetworkMode: config.HostConfig.NetworkMode ?? "default" },
+    HostConfig: { NetworkMode: getNetworkMode(config) },
     NetworkSettings: { Networks: toEndpoints(container) },
     Mounts: toMounts(container),
   };

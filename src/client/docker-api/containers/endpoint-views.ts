@@ -4,6 +4,7 @@ import type { EndpointConfig } from "../options/container-config.ts";
 import { BRIDGE_GATEWAY, isOnBridge, listUserNetworks } from "../options/default-bridge.ts";
 import { toDockerId } from "../protocol/ids.ts";
 import type { Container } from "./containers.ts";
+import { getNetworkMode } from "./description-defaults.ts";
 
 /** QEMU gives this address to a machine's first network card. */
 const DEFAULT_MAC_ADDRESS = "52:54:00:12:34:56";
@@ -46,7 +47,7 @@ const toRequestedFields = ({ sandbox }: Container, given: EndpointConfig = {}) =
 
 export function toEndpoints(container: Container) {
   const { id, config, stored } = container;
-  const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
+  const mode = getNetworkMode(config);
   const endpoints = new Map<string, object>();
   if (["bridge", "none"].includes(mode)) {
     const given = findEndpointConfig(container, mode) ?? findEndpointConfig(container, "default");

@@ -9,6 +9,7 @@ import {
 } from "../../../domain/index.ts";
 import { listActions } from "./container-changes.ts";
 import type { Container } from "./containers.ts";
+import { getNetworkMode } from "./description-defaults.ts";
 import { listUserNetworks } from "../options/default-bridge.ts";
 import { toDockerId, toImageId } from "../protocol/ids.ts";
 import { toMounts } from "./container-views.ts";
@@ -34,7 +35,7 @@ type NamedNetwork = Pick<NetworkRecord, "network_id" | "name">;
 
 function listNetworks({ config, stored }: Container): NamedNetwork[] {
   const networks = listUserNetworks(stored);
-  const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
+  const mode = getNetworkMode(config);
   return ["bridge", "none"].includes(mode)
     ? [{ network_id: mode, name: mode }, ...networks]
     : networks;

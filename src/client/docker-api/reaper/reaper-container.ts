@@ -1,5 +1,11 @@
 /** A reaper as docker's clients see it: a container with one published port. */
 import { randomBytes } from "node:crypto";
+import {
+  CONTAINER_DEFAULTS,
+  NETWORK_DEFAULTS,
+  describeConfig,
+  describeHostConfig,
+} from "../containers/description-defaults.ts";
 import { parseDurationMs } from "../../../domain/index.ts";
 import { plain } from "../../api/plain-text.ts";
 import type { ContainerConfig } from "../options/container-config.ts";
@@ -72,9 +78,9 @@ export class ReaperContainer {
   }
 
   inspect() {
-    const { HostConfig, NetworkingConfig: _networks, ...config } = this.#config;
     const [Created, port] = [new Date(this.#createdMs).toISOString(), `${this.#innerPort}/tcp`];
     return {
+      ...CONTAINER_DEFAULTS,
       Id: this.id,
       Name: `/${this.name}`,
       Created,
@@ -95,13 +101,15 @@ export class ReaperContainer {
         FinishedAt: NEVER,
       },
       Mounts: [],
-      Config: { ...config, Tty: false, ExposedPorts: { [port]: {} }, Labels: this.labels },
-      HostConfig: {
-        NetworkMode: "default",
-        ...HostConfig,
-        LogConfig: { Type: "json-file", Config: {} },
+      Config: {
+        ...describeConfig(this.#config),
+        Tty: false,
+        ExposedPorts: { [port]: {} },
+        Labels: this.labels,
       },
+      HostConfig: describeHostConfig(this.#config),
       NetworkSettings: {
+        ...NETWORK_DEFAULTS,
         Ports: this.isRunning
           ? { [port]: [{ HostIp: REAPER_HOST, HostPort: String(this.#port) }] }
           : {},
