@@ -9,6 +9,7 @@ import { access } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
+  OLD_QEMU,
   errorText,
   type Clock,
   type ComponentVersions,
@@ -131,7 +132,10 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
   }
   const [first, ...others] = options.architectures ?? [];
   const found = await tryFindQemu(options.guestDir, first);
-  if (!(found instanceof AppError) || (await isNeeded(options))) {
+  // A host that has QEMU installed is meant to run guests, so that an old version is a failure.
+  const isOld =
+    found instanceof AppError && options.requested === "auto" && found.meta["reason"] === OLD_QEMU;
+  if (!(found instanceof AppError) || isOld || (await isNeeded(options))) {
     if (found instanceof AppError) {
       const why = errorText(found);
       options.log.error(

@@ -5,6 +5,9 @@ export const CONTAINER_ADVICE = "run templatecenter in a container (docs/operate
 /** Earlier releases lack the network backend `stream`, and the query for a device's queues. */
 const OLDEST_QEMU = "7.2";
 
+/** The `reason` of an error. */
+export const OLD_QEMU = "old_qemu";
+
 export const isOlderQemu = (version: string): boolean =>
   version.localeCompare(OLDEST_QEMU, "en", { numeric: true }) < 0;
 

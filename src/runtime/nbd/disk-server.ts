@@ -38,6 +38,7 @@ import {
   type FromServer,
   type ToServer,
 } from "./messages.ts";
+import { describeWait } from "./wait-notes.ts";
 import { stopAll, type WorkQueues } from "../../system/work/work-queues.ts";
 import type { WorkQueue } from "../../system/work/work-queue.ts";
 
@@ -176,9 +177,7 @@ export class DiskServer {
   /** Describes what the VM waits for. Undefined while its reads are answered. */
   note(pid: number): string | undefined {
     const digest = this.#waiting.get(pid);
-    if (digest === undefined) return undefined;
-    const problem = this.source.problem(digest);
-    return `its guest waits for parts of its image${problem === undefined ? "" : `: ${problem}`}`;
+    return digest === undefined ? undefined : describeWait(this.source.problem(digest));
   }
 
   /** Reports the notes of all waiting VMs, now and after each change, until the result is called. */

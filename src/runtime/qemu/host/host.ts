@@ -16,6 +16,7 @@ import {
   type KvmDiagnosis,
   type Log,
   MIN_GUEST_MEMORY_MIB,
+  OLD_QEMU,
   backoffMs,
   describeArchitecture,
   describeOldQemu,
@@ -102,7 +103,9 @@ async function checkProgram(program: string, architecture: string): Promise<stri
   const version = /version (\S+)/.exec(about.stdout)?.[1];
   if (about.failed || version === undefined) throw await toError("cannot be run");
   if (isOlderQemu(version))
-    throw new AppError("driver_unavailable", describeOldQemu(program, version));
+    throw new AppError("driver_unavailable", describeOldQemu(program, version), {
+      meta: { reason: OLD_QEMU },
+    });
   const { machine } = describeArchitecture(architecture);
   // A listing that has failed, as on an overloaded host, proves nothing.
   if (!machines.failed && !machines.stdout.includes(`\n${machine} `))

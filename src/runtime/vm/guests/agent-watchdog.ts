@@ -3,8 +3,10 @@
  * something is expected are asked, so that idle ones are not woken.
  */
 import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { namesCause } from "../../nbd/wait-notes.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { DISK_FULL_NOTE } from "../hypervisor.ts";
+import { MISSING_IMAGE_MS } from "./missing-image.ts";
 import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { WorkQueues } from "../../../system/work/work-queues.ts";
 
@@ -30,6 +32,8 @@ interface Watched {
   readonly connection: AgentConnection;
   receivedBytes: number;
   silentPeriods: number;
+  /** For how long requests have waited beside a part of the image that cannot be fetched. */
+  missingImageMs: number;
   /** Rejects the callers that wait for the handshake. */
   readonly waiting: ((error: Error) => void)[];
 }
@@ -62,7 +66,13 @@ export class AgentWatchdog {
   /** Replaces the sandbox's earlier connection. A note stays until this one gets a response. */
   watch(sandboxId: string, connection: AgentConnection): void {
     const { receivedBytes } = connection;
-    const watched: Watched = { connection, receivedBytes, silentPeriods: 0, waiting: [] };
+    const watched: Watched = {
+      connection,
+      receivedBytes,
+      silentPeriods: 0,
+      missingImageMs: 0,
+      waiting: [],
+    };
     this.#watched.set(sandboxId, watched);
     const onReady = () => {
       if (this.#watched.get(sandboxId) !== watched || !this.#unresponsive.delete(sandboxId)) return;
@@ -105,14 +115,16 @@ export class AgentWatchdog {
     const isSilent =
       watched.receivedBytes === connection.receivedBytes || this.#deps.isDiskFull(sandboxId);
     watched.receivedBytes = connection.receivedBytes;
-    if (!isSilent || !connection.isAwaited || this.#deps.isBusy(sandboxId)) {
-      watched.silentPeriods = 0;
-      return;
-    }
+    const isExpected = connection.isAwaited && !this.#deps.isBusy(sandboxId);
+    watched.silentPeriods = isExpected && isSilent ? watched.silentPeriods + 1 : 0;
     // A command may be silent for hours, but the agent responds at once.
-    if (watched.silentPeriods++ === 0) connection.ping();
-    if (watched.silentPeriods <= MAX_UNANSWERED_PERIODS || this.#unresponsive.has(sandboxId))
-      return;
+    if (watched.silentPeriods === 1) connection.ping();
+    // The agent also responds while only a command waits for the image.
+    const lacksImage = isExpected && namesCause(this.#deps.diskNote(sandboxId));
+    watched.missingImageMs = lacksImage ? watched.missingImageMs + PERIOD_MS : 0;
+    const hasWaitedEnough =
+      watched.silentPeriods > MAX_UNANSWERED_PERIODS || watched.missingImageMs > MISSING_IMAGE_MS;
+    if (!hasWaitedEnough || this.#unresponsive.has(sandboxId)) return;
     this.#unresponsive.add(sandboxId);
     for (const reject of watched.waiting.splice(0))
       reject(unavailable(sandboxId, this.note(sandboxId)));

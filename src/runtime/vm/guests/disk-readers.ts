@@ -25,6 +25,7 @@ import { readVmRecord } from "../folders/vm-folder.ts";
 import { limitToRootDisk } from "./root-disk-files.ts";
 import { retryBoot, type BootAttempt } from "./boot-retry.ts";
 import { readConsole } from "./console.ts";
+import { unlessImageIsMissing } from "./missing-image.ts";
 import type { BootedVm, VmDeps } from "../hypervisor.ts";
 import { toGuestLimit } from "../guest-limit.ts";
 
@@ -214,6 +215,12 @@ export class DiskReaders {
     const onLog = () => undefined;
     const connection = new AgentConnection(vm.process.agent, { clock, random, onLog });
     signal.addEventListener("abort", () => connection.close(), { once: true });
+    const diskNote = () => hypervisor.diskNote?.(vm.process.id.pid);
+    let missing: AppError | undefined;
+    unlessImageIsMissing(
+      { clock, templateId: config.templateId, diskNote },
+      connection.closed,
+    ).catch((error: AppError) => connection.close((missing = error)));
     try {
       signal.throwIfAborted();
       const lost = connection.closed.then(() => Promise.reject(new Error("the guest has ended")));
@@ -228,9 +235,11 @@ export class DiskReaders {
     } catch (cause) {
       await vm.kill();
       signal.throwIfAborted();
-      const why = isAppError(cause, "guest_boot_failed")
-        ? cause.message
-        : console.tail().slice(-3).join("; ") || errorText(cause);
+      const known = isAppError(cause, "guest_boot_failed") ? cause : missing;
+      const why =
+        known !== undefined
+          ? known.message
+          : console.tail().slice(-3).join("; ") || errorText(cause);
       const what = `the disk of sandbox ${sandboxId} cannot be read: ${why}`;
       throw new AppError("sandbox_unavailable", what);
     }

@@ -8,6 +8,7 @@ import { mountVolumes, runMountSteps } from "../../agent/guest-volumes.ts";
 import { hasOwnCommand, openGate } from "../../agent/mount-gate.ts";
 import { planChecks, type MountStep } from "../../agent/mount-plan.ts";
 import { roundTiming } from "../folders/snapshot-folders.ts";
+import { unlessImageIsMissing } from "../guests/missing-image.ts";
 import { listServedPaths } from "../guests/volumes.ts";
 import { awaitReadiness, deferReadiness, startImageCommand } from "../starts/image-start.ts";
 import type { RestoreInput } from "../starts/restore.ts";
@@ -51,12 +52,16 @@ function planMountChecks(completion: Completion): MountStep[] {
 /**
  * Sets the size, mounts the image and the volumes, and starts the command, in that order.
  * @returns the durations of the steps
- * @throws PathInUse
+ * @throws PathInUse; AppError fetch_failed
  */
-export async function completeStart(
-  live: LiveSandbox,
-  completion: Completion,
-): Promise<Record<string, number>> {
+export function completeStart(live: LiveSandbox, completion: Completion) {
+  const { clock, hypervisor, record } = live;
+  const diskNote = () => hypervisor.diskNote?.(record.process.pid);
+  const watch = { clock, templateId: record.sandbox.templateId, diskNote };
+  return unlessImageIsMissing(watch, runSteps(live, completion));
+}
+
+async function runSteps(live: LiveSandbox, completion: Completion) {
   const {
     guest,
     sizing,

@@ -17,6 +17,7 @@ import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import { toGuestLimit } from "../guest-limit.ts";
+import { unlessImageIsMissing } from "../guests/missing-image.ts";
 import { ProgramHold } from "../guests/program-hold.ts";
 import type { OwnVm } from "../hypervisor.ts";
 import { QUIET_MS, awaitIdle } from "../supervision/idle.ts";
@@ -73,6 +74,11 @@ export async function saveReadyGuest(
     vm = launched.vm;
     vm.assignTo(start.sandboxId ?? templateId);
     endWatch = start.watchDisk?.(dir, (reason) => stopped.abort(reason));
+    const { id, exited } = vm.process;
+    const diskNote = () => hypervisor.diskNote?.(id.pid);
+    unlessImageIsMissing({ clock, templateId, diskNote }, exited).catch((error: unknown) =>
+      stopped.abort(error),
+    );
     // Must be requested first: a VM may respond to nothing while it loads a state.
     const forwarding = vm.forwardedPorts(guestPorts);
     const following = followGuest(start, launched, (tail) => (console_tail = tail));
