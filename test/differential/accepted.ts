@@ -256,6 +256,12 @@ export const UNCOMPARED: readonly Difference[] = [
     field: /\.Aliases(: (null|\[\])|\.\d+: "SHORT_ID")$/,
   },
   {
+    subject: "an endpoint's empty `IPAMConfig` and `DriverOpts` after `network connect`",
+    reference: "are `{}`",
+    product: "are null",
+    field: /\.(IPAMConfig|DriverOpts): (null|\{\})$/,
+  },
+  {
     subject: "`ExecIDs`",
     reference: "lists the commands of `exec`",
     product: "is null",

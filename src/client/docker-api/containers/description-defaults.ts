@@ -52,7 +52,6 @@ const HOST_DEFAULTS = {
     BlkioWeightDevice BlkioDeviceReadBps BlkioDeviceWriteBps BlkioDeviceReadIOps BlkioDeviceWriteIOps`,
   ),
   ConsoleSize: [0, 0],
-  RestartPolicy: { Name: "no", MaximumRetryCount: 0 },
 };
 
 export const getNetworkMode = ({ HostConfig }: ContainerConfig): string =>
@@ -85,6 +84,11 @@ export function describeHostConfig(config: ContainerConfig) {
     ...or("IpcMode", "private"),
     ...or("CgroupnsMode", "private"),
     ...or("Runtime", config["Runtime"] ?? "runc"),
+    RestartPolicy: {
+      MaximumRetryCount: 0,
+      ...host.RestartPolicy,
+      Name: host.RestartPolicy?.Name || "no",
+    },
     NetworkMode: getNetworkMode(config),
     LogConfig: { Type: host.LogConfig?.Type || "json-file", Config: host.LogConfig?.Config ?? {} },
   };

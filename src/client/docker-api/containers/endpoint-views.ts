@@ -46,7 +46,8 @@ const toRequestedFields = ({ sandbox }: Container, given: EndpointConfig = {}) =
 });
 
 export function toEndpoints(container: Container) {
-  const { id, config, stored } = container;
+  const { id, config, stored, sandbox } = container;
+  const hasRun = isMainRunning(sandbox) || sandbox.main?.started_at !== undefined;
   const mode = getNetworkMode(config);
   const endpoints = new Map<string, object>();
   if (["bridge", "none"].includes(mode)) {
@@ -74,7 +75,7 @@ export function toEndpoints(container: Container) {
       ...WITHOUT_IPV6,
       Aliases: aliases,
       Links: links?.map((link) => `${link.name}:${link.alias}`) ?? null,
-      DNSNames: [...new Set(names)],
+      DNSNames: hasRun ? [...new Set(names)] : null,
       ...toRequestedFields(container, findEndpointConfig(container, name, network_id)),
     });
   }
