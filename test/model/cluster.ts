@@ -13,6 +13,7 @@ import { type SecretServer, openSecretServer } from "../support/secret-server.ts
 import { SmallDisk } from "../support/small-disk.ts";
 import { startReceiver, type Receiver } from "../support/webhook-receiver.ts";
 import { Client, type Api } from "./client.ts";
+import { ConnectionServer } from "./continuity.ts";
 import { awaitAgreement } from "./finding.ts";
 import { LIFTED_QUOTA_BYTES, Limits, makeDisks } from "./limits.ts";
 import { NODES, OPERATOR, PROJECTS, remove } from "./model.ts";
@@ -34,6 +35,7 @@ export class Cluster {
   /** Of all guests in this process. */
   static architecture = HOST_ARCHITECTURE;
   readonly client = new Client();
+  readonly connectionServer = new ConnectionServer();
   readonly daemons = new Map<string, TestDaemon>();
   /** Has the images and the latest backup. */
   readonly dir: string;
@@ -70,10 +72,11 @@ export class Cluster {
       await SmallDisk.makeForPowerCuts(SIDE_DISK_BYTES),
     );
     await mkdir(cluster.imagesDir);
+    await cluster.connectionServer.start();
     const env = {
       TEMPLATECENTER_ARCHITECTURES: Cluster.architecture,
       TEMPLATECENTER_REGISTRY_CA_FILE: join(cluster.dir, "ca.pem"),
-      TEMPLATECENTER_GUEST_NETWORK_ALLOW: `127.0.0.1:${cluster.secretServer.port}`,
+      TEMPLATECENTER_GUEST_NETWORK_ALLOW: `127.0.0.1:${cluster.secretServer.port},${cluster.connectionServer.address}`,
     };
     await writeFile(
       env.TEMPLATECENTER_REGISTRY_CA_FILE,
@@ -232,6 +235,7 @@ export class Cluster {
     await Promise.all(NODES.map((node) => this.powerOff(node)));
     await this.client.close();
     this.receiver.close();
+    this.connectionServer.stop();
     await this.limits.remove();
     for (const disk of [this.operatorDisk, ...this.#catalogDisks.values()]) await disk.remove();
     await rm(this.dir, { recursive: true, force: true });

@@ -8,6 +8,8 @@ import { runScript } from "./guests.ts";
 import type { Container, Sandbox } from "./model.ts";
 
 const LINE_BYTES = 100;
+const GROUP = 1234;
+const FOLDER = "/www";
 
 export const chooseContainer = (dice: Dice): Container => ({
   hasInit: dice.below(2) === 0,
@@ -18,7 +20,8 @@ export const chooseContainer = (dice: Dice): Container => ({
 /** The size is given, because the limit would otherwise choose it. */
 export const toContainerFields = (container: Container, memoryMib: number) => ({
   memory: `${memoryMib}Mi`,
-  main: { command: ["/bin/sleep", "1000000"] },
+  // The checks need root, so only the group differs from the image's.
+  main: { command: ["/bin/sleep", "1000000"], user: `0:${GROUP}`, working_dir: FOLDER },
   guest: {
     container: { init: container.hasInit, memory_bytes: container.memoryBytes },
     log_bytes: container.logBytes,
@@ -27,9 +30,10 @@ export const toContainerFields = (container: Container, memoryMib: number) => ({
   },
 });
 
-/** Prints process 1, its limit, the name server and eth0, and writes twice the log's size. */
+/** Prints what `checkContainer` expects, and writes twice the log's size. */
 const toScript = ({ logBytes }: Container, mark: string) => `
 cat /proc/1/comm /sys/fs/cgroup/memory.max /etc/resolv.conf; busybox ip -o -4 address show eth0
+echo "group $(busybox id -g) in $PWD"
 printf '%${LINE_BYTES - 1}s\\n' $(busybox seq ${(2 * logBytes) / LINE_BYTES}) ${mark} > /proc/1/fd/1`;
 
 /** @param mayBePending a kill or another operation may have come between a boot and the command */
@@ -41,6 +45,7 @@ export async function checkContainer(api: Api, sandbox: Sandbox, mayBePending: b
   const mark = randomUUID();
   const expected = [
     `${hasInit ? "docker-init" : "sleep"}\n${memoryBytes}\n`,
+    `group ${GROUP} in ${FOLDER}\n`,
     ...(address === undefined ? [] : ["nameserver 127.0.0.11\n", `inet ${address}/`]),
   ];
   await awaitAgreement("container", async () => {

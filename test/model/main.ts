@@ -8,6 +8,7 @@ import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
 import { errorText } from "../../src/domain/index.ts";
 import { hideExtraCertificates } from "../support/npm.ts";
 import { Cluster } from "./cluster.ts";
+import { CONNECTION_COUNTS } from "./continuity.ts";
 import type { Finding } from "./finding.ts";
 import { StepGenerator } from "./generator.ts";
 import { HOLDER_COUNTS } from "./guests.ts";
@@ -133,6 +134,7 @@ function printCounts(): void {
   }
   const { uses, checks, reclaims } = HOLDER_COUNTS;
   console.log(`held memory: ${uses} uses, ${checks} checks, ${reclaims} of them after a reclaim`);
+  console.log(`connections: ${CONNECTION_COUNTS.open} open, ${CONNECTION_COUNTS.ended} ended`);
 }
 let passed = 0;
 const continues = () => (options.sequences === undefined ? hasTime() : passed < options.sequences);

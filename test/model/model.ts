@@ -49,7 +49,7 @@ export interface Holder {
 }
 
 export interface GuestState extends Holder {
-  /** After a commit, or a start from a snapshot without memory, the container may not run. */
+  /** After a start from a snapshot without memory, the container may not run. */
   container?: Container | "unknown";
   memory: Checksums;
   disk: Checksums;

@@ -4,6 +4,7 @@ import { Dice } from "../support/dice.ts";
 import { isRequestError } from "./client.ts";
 import type { Cluster } from "./cluster.ts";
 import { checkContainer } from "./containers.ts";
+import { checkContinuity } from "./continuity.ts";
 import { awaitAgreement, Finding } from "./finding.ts";
 import { checkContents, startLoad } from "./guests.ts";
 import { useMemory } from "./held-memory.ts";
@@ -220,6 +221,7 @@ export class StepRunner implements Runner {
         await checkContents(api, one, this.model);
         for (const place of listPlaces(one, this.model)) await checkLargeFiles(api, one, place);
         await checkContainer(api, one, isDisturbed);
+        await checkContinuity(api, one, this.cluster.connectionServer);
       });
     await Promise.all(reads);
     await checkNetworks(this.cluster.api(NODES[0]), this.model);

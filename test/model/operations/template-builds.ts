@@ -304,9 +304,7 @@ const commitSandbox = onSandbox<string>({
     },
     refusals: (sandbox) => refuseUnlessCopyable(sandbox, route),
     apply(sandbox, model, id) {
-      // A node may boot the committed disk instead of loading the saved memory.
-      const guest = { ...copyGuestState(sandbox), memory: [...sandbox.memory, EMPTY] };
-      guest.container &&= "unknown";
+      const guest = copyGuestState(sandbox);
       addTemplate(model, { ...guest, key, id, project: sandbox.project, name: key });
     },
   }),
