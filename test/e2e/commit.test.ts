@@ -86,7 +86,10 @@ describe("a commit of a running guest", () => {
     expect(await page(there, "read?fresh")).toBe("fresh");
     await b.request("DELETE", "/v1/sandboxes/sb-there");
     const path = `/v1/templates/${job.template_id}/redo`;
-    const { body: redo } = await b.request("POST", path, { memory_only: true });
+    const { body: redo } = await b.request("POST", path, {
+      memory_only: true,
+      discard_memory: true,
+    });
     const redone = await b.ended(String(redo["job_id"]));
     expect(redone).toMatchObject({ status: "READY", ready_node_count: 2 });
     // Boots the root filesystem on each node.

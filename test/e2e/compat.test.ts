@@ -21,12 +21,17 @@ it("a new guest image makes a template stale, as the preview says, until it is t
   const rescan = () => daemon.request("POST", "/v1/compat/rescan", { all_nodes: true });
   const run = () => daemon.request("POST", "/v1/sandboxes", { template_id: templateId });
 
+  expect(await daemon.get("/v1/compat/preview?guest_image=1.99.0")).toMatchObject({
+    templates: [],
+  });
   expect(await daemon.get("/v1/compat/preview?guest_image=9.0")).toMatchObject({
     templates: [{ template_id: templateId, nodes: ["a"], is_unusable: true }],
   });
 
   guest.set({ guest_image_version: "9.0" });
   expect(await rescan()).toMatchObject({ status: 200, body: { nodes: [{ stale: 1 }] } });
+  for (const command of [["list"], ["info", templateId]])
+    expect((await daemon.cli(["tpl", ...command])).stdout).toContain("STALE");
   expect(await daemon.request("POST", "/v1/resolve", { template_id: templateId })).toMatchObject({
     status: 409,
     body: { code: "template_stale_needs_redo" },

@@ -155,3 +155,25 @@ it("cancels the build on Ctrl-C", async () => {
     return (body["items"] as Job[])[0]?.status === "FAILED";
   });
 });
+
+it("copies from a template of the cluster by its name", async () => {
+  write({ Dockerfile: `FROM ${base}\nRUN echo own > /file\n` });
+  expect((await build("--name", "source", "--idle")).code).toBe(0);
+  write({ Dockerfile: `FROM ${base}\nCOPY --from=source /file /copied\n` });
+  const { code, stderr } = await build("--name", "copier", "--idle");
+  expect(code, stderr).toBe(0);
+  expect(await inSandbox(daemon, "copier", "cat /copied")).toBe("own\n");
+});
+
+it("converts an image while builds that wait in a step have all their slots", async () => {
+  const jobs: string[] = [];
+  for (const seconds of [9_001, 9_002]) {
+    write({ Dockerfile: `FROM ${base}\nRUN echo begun-$((1+1)); sleep ${seconds}\n` });
+    const { job_id } = JSON.parse((await build("--idle", "--detach", "--json")).stdout) as Job;
+    await waitFor("the step", async () => (await daemon.log(job_id)).join().includes("begun-2"));
+    jobs.push(job_id);
+  }
+  const image = await makeBaseImage(dir, "small", { config: { Env: ["PATH=/bin"] } });
+  expect(await daemon.cli(["pull", image])).toMatchObject({ code: 0 });
+  for (const id of jobs) expect((await daemon.cli(["job", "cancel", id])).code).toBe(0);
+});

@@ -82,6 +82,17 @@ test.each([
   expect([code, sandboxes.figures, await listLeftovers()]).toEqual([1, {}, []]);
 });
 
+test("it checks the guest files that the host's running daemon was started with", async () => {
+  const own = await TestDaemon.make("rootfs", ["--guest-dir", "/nonexistent/guest"]);
+  onTestFinished(() => own.remove());
+  await own.start();
+  const { sandboxes } = await check("--runs 1", { TEMPLATECENTER_DATA_DIR: own.dataDir });
+  expect(sandboxes.items[0]).toMatchObject({
+    result: "fail",
+    detail: expect.stringContaining("/nonexistent/guest"),
+  });
+});
+
 test("a guest kernel that cannot boot fails before the time limit", async () => {
   const damaged = join(dir, "guest");
   await cp(guestDir, damaged, { recursive: true, dereference: true });

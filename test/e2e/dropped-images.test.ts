@@ -24,6 +24,8 @@ import {
 
 let disks: [SmallDisk, SmallDisk];
 let registry: FakeRegistry;
+/** As Docker Hub counts them. */
+let pulls = 0;
 let a: TestDaemon;
 let b: TestDaemon | undefined;
 type Pulled = Task & { readonly id: string };
@@ -55,7 +57,11 @@ async function squeezeOut(image: Pulled, nodeId = "a"): Promise<void> {
 beforeAll(async () => {
   disks = [await SmallDisk.make(600 * MIB), await SmallDisk.make(600 * MIB)];
   registry = await startFakeRegistry();
-  registry.misbehave = ({ headers }, response, path) => {
+  registry.misbehave = ({ headers, method }, response, path) => {
+    // As Amazon's public registry does.
+    if (method === "HEAD" && path.includes("/blobs/"))
+      return Boolean(response.writeHead(401).end());
+    if (method === "GET" && path.includes("/manifests/")) pulls++;
     if (!path.includes("/private/") || headers.authorization !== undefined) return false;
     response.writeHead(401, { "www-authenticate": 'Basic realm="tasks"' }).end();
     return true;
@@ -92,8 +98,10 @@ it("keeps all images if the operator has turned dropping off", async () => {
 
 it("drops the least recently used image that it can get back, also after a restart", async () => {
   await a.stop();
+  const pullsBefore = pulls;
   await a.start();
   await awaitState(a, newer.id, "dropped");
+  expect(pulls).toBe(pullsBefore);
   await waitFor("the space", async () => (await a.items("/v1/storage"))[0]?.["writable"] === true);
   for (const { id } of [older, ...Object.values(kept)])
     expect(await readState(a, id)).toBeUndefined();

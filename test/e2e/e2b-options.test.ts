@@ -151,3 +151,26 @@ it("one request measures several sandboxes, and leaves out those that do not run
   expect(found).toEqual({ sandboxes: { [running]: expect.objectContaining({ cpuCount: 1 }) } });
   expect(await daemon.request("GET", "/e2b/health")).toMatchObject({ status: 204 });
 });
+
+it("takes sizes, a retention and a strict pause, and describes builds and secrets", async () => {
+  const found = await sdk(`
+    const { Template, Secret } = sdk;
+    const one = await create({ cpuCount: 1, memoryMB: 128, lifecycle: { onTimeout: "pause" } });
+    await one.setPausedRetention(86_400_000);
+    await one.pause({ strict: true });
+    const { cpuCount, memoryMB, state } = await one.getInfo();
+    const { defaultBuild } = await Template.getInfo("web");
+    const builds = await Template.listBuilds("web").nextItems();
+    const filled = Secret.fill(await Secret.create("key", "0123456789abcdef"));
+    return { id: one.sandboxId, sandbox: [cpuCount, memoryMB, state], filled,
+      isDefault: builds.map((build) => build.buildId === defaultBuild.buildId) };`);
+  expect(found).toMatchObject({
+    sandbox: [1, 128, "paused"],
+    isDefault: [true],
+    filled: "${e2b.secrets.key}",
+  });
+  const { id } = found as { id: string };
+  expect(await daemon.get(`/v1/sandboxes/${id}`)).toMatchObject({ delete_after_s: 86_400 });
+  expect((await daemon.request("GET", `/e2b/sandboxes/${id}/future`)).status).toBe(501);
+  await daemon.request("DELETE", `/v1/sandboxes/${id}`);
+});

@@ -87,7 +87,10 @@ describe("a running sandbox", () => {
     const committed = `/v1/templates/${job.template_id}`;
     expect(await note(await start(job.template_id, "sb-frozen"))).toBe("fresh");
     await daemon.request("DELETE", "/v1/sandboxes/sb-frozen");
-    const redo = await daemon.request("POST", `${committed}/redo`, { memory_only: true });
+    const redo = await daemon.request("POST", `${committed}/redo`, {
+      memory_only: true,
+      discard_memory: true,
+    });
     const redone = await daemon.ended(String(redo.body["job_id"]));
     expect(redone).toMatchObject({ status: "READY" });
     expect(await note(await start(job.template_id, "sb-booted"))).toBe("fresh");

@@ -5,7 +5,12 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { adviseOnBusybox, adviseOnQemu } from "../../../src/system/package-advice.ts";
 import { findQemu } from "../../../src/runtime/qemu/host/host.ts";
-import { type NodeFact, driverAttention, driverFinding } from "../../../src/domain/index.ts";
+import {
+  type NodeFact,
+  OLD_QEMU,
+  driverAttention,
+  driverFinding,
+} from "../../../src/domain/index.ts";
 import { REDUCED_QEMU, WITHOUT_QEMU_PACKAGE } from "../../support/distributions.ts";
 import { driverFields } from "../../support/node-capabilities.ts";
 
@@ -44,4 +49,16 @@ test.each([
   await expect(findQemu(dir, name)).rejects.toThrow(`${program} cannot be run`);
   await writeFile(join(dir, program), REDUCED_QEMU, { mode: 0o755 });
   await expect(findQemu(dir, name)).rejects.toThrow(`9.1.0 lacks the machine type ${machine}`);
+});
+
+test("a QEMU that is too old is named with the version that guests need", async () => {
+  const dir = await mkdtemp(join(tmpdir(), "tc-qemu-"));
+  onTestFinished(() => rm(dir, { recursive: true }));
+  vi.stubEnv("PATH", dir);
+  const script = REDUCED_QEMU.replace("9.1.0", "6.2.0");
+  await writeFile(join(dir, "qemu-system-x86_64"), script, { mode: 0o755 });
+  await expect(findQemu(dir, "amd64")).rejects.toMatchObject({
+    message: expect.stringContaining("has the version 6.2.0, and guests need 7.2 or newer"),
+    meta: { reason: OLD_QEMU },
+  });
 });

@@ -239,3 +239,12 @@ it("the CPU model of an emulated guest is that of QEMU, on every host with this 
   expect(describeModel("7.2.22", "AuthenticAMD")).toBe("max of QEMU 7.2.22");
   expect(describeModel("8.0.0", "AuthenticAMD")).toBe("max of QEMU 8.0.0");
 });
+
+it("a guest needs its counter's frequency, unless the host can scale that", () => {
+  const { ofBoot } = host([], { tsc_khz: 2_500_000 });
+  expect(judge(ofBoot, toNode(host([], { tsc_khz: 2_499_987 })))).toBeUndefined();
+  const faster = toNode(host([], { tsc_khz: 2_900_000 }));
+  expect(judge(ofBoot, faster)).toBe("it needs a time stamp counter of 2500 MHz instead of 2900");
+  const guest_support = { ...faster.guest_support!, scales_tsc: true };
+  expect(judge(ofBoot, { ...faster, guest_support })).toBeUndefined();
+});

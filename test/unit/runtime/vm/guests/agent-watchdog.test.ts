@@ -29,7 +29,13 @@ async function connect() {
     origin: { ...machine, diskBytes: 1, rootfsPath: "none", versions: { ...versions, extra: {} } },
   });
   const programs: ReturnType<typeof spawn>[] = [];
-  const state = { isFrozen: false, isBusy: false, isDiskFull: false, awaitsImage: false };
+  const state = {
+    isFrozen: false,
+    isBusy: false,
+    isDiskFull: false,
+    awaitsImage: false,
+    cause: "",
+  };
   const freeze = (isFrozen: boolean) => {
     state.isFrozen = isFrozen;
     for (const program of programs) program.kill(isFrozen ? "SIGSTOP" : "SIGCONT");
@@ -50,7 +56,7 @@ async function connect() {
     queues: createQueues(clock),
     isBusy,
     isDiskFull: () => state.isDiskFull,
-    diskNote: () => (state.awaitsImage ? IMAGE_NOTE : undefined),
+    diskNote: () => (state.awaitsImage ? IMAGE_NOTE + state.cause : undefined),
     openChannel,
   };
   const agents = new AgentConnections(() => dir, deps);
@@ -149,4 +155,23 @@ test("on a full disk, new requests fail at once and waiting requests in time, wi
   await expect(reading).rejects.toThrow("the host's disk is full");
   state.isDiskFull = false;
   await expect.poll(() => agents.note("one")).toBeUndefined();
+});
+
+test("a request beside a responding agent ends after a minute without the image", async () => {
+  const { connection, advance, state, openSilentStream } = await connect();
+  const reading = (await openSilentStream()).collect();
+  reading.catch(() => undefined);
+  const pass = async (ms: number) => {
+    for (let passed = 0; passed < ms; passed += 10_000) {
+      const before = connection.receivedBytes;
+      await advance(10_000);
+      await expect.poll(() => connection.receivedBytes, { interval: 1 }).toBeGreaterThan(before);
+    }
+  };
+  state.awaitsImage = true;
+  await pass(120_000);
+  state.cause = ": its only copy is damaged";
+  await pass(60_000);
+  await advance(5_000);
+  await expect(reading).rejects.toThrow(IMAGE_NOTE + state.cause);
 });
