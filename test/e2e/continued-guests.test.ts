@@ -65,10 +65,10 @@ test("no copy of a guest's memory gets a host folder that nobody serves", async 
   const dir = await mkdtemp(join(tmpdir(), "tc-continued-"));
   onTestFinished(() => rm(dir, { recursive: true }));
   const run = daemon.cli(["run", "--name", "work", "-v", `${dir}:/work`, "web", "sleep", "9999"]);
-  const touch = ["sandbox", "exec", "work", "--", "touch", "/work/file"];
+  const touch = ["sandbox", "exec", "work", "--", "sh", "-c", ": > /work/file"];
   await waitFor("the folder", async () => (await daemon.cli(touch)).code === 0);
   await cli(daemon, "snapshot create work --name mounted");
-  for (const line of ["tpl commit work", "sandbox fork work", "sandbox run mounted"])
+  for (const line of ["tpl commit work --wait", "sandbox fork work", "sandbox run mounted"])
     expect((await daemon.cli(line.split(" "))).stderr, line).toContain("a host folder at /work");
   await cli(daemon, "tpl commit work --no-memory --name disk --wait");
   expect(await shell(await client.run("disk"), "grep -c /work /proc/mounts")).toBe("0");

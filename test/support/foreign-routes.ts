@@ -431,7 +431,7 @@ const CUBE_API: Record<string, ForeignRow> = {
     Object.entries(E2B)
       .filter(
         ([route]) =>
-          !/fork|network|metrics|events|tags|teams|default-|files|upload|content|secrets/.test(
+          !/fork|network|metrics|events|tags|teams|default-|files|upload|content|secrets|retention|builds$/.test(
             route,
           ),
       )

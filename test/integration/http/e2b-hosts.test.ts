@@ -37,8 +37,8 @@ it("api.DOMAIN has E2B's API at its root, with or without a version, and nothing
       expect([host, path, status, JSON.parse(body)]).toMatchObject([
         host,
         path,
-        404,
-        { code: 404 },
+        501,
+        { code: 501 },
       ]);
     }
   }

@@ -319,8 +319,8 @@ FROM b
     const text = "FROM a AS unused\nFROM b\nCOPY --from=c ${DIR:?} /\nARG A=${DIR:?}\n";
     const options = { file: "Dockerfile", architecture: "amd64", buildArgs: new Map() };
     expect(listImages(text, options)).toEqual([
-      { image: "c", at: "Dockerfile:3", isParent: false },
-      { image: "b", at: "Dockerfile:2", isParent: true },
+      { image: "c", at: "Dockerfile:3" },
+      { image: "b", at: "Dockerfile:2" },
     ]);
   });
 });

@@ -134,7 +134,7 @@ describe("a commit", () => {
     expect((await said(id)).find((line) => line.startsWith("warn "))).toContain("does not run");
   });
 
-  it("starts from the frozen memory, while a redo boots the root filesystem", async () => {
+  it("starts from the frozen memory, while a redo that discards it boots the root filesystem", async () => {
     const { template_id: id } = await committed(await commit());
     expect(setup.fake.imports).toEqual([join(setup.dir, "templates", `${id}.g1`)]);
     expect(setup.fake.boots).toEqual([]);
@@ -143,13 +143,21 @@ describe("a commit", () => {
     expect(setup.fake.boots).toEqual([join(setup.dir, "templates", `${id}.g2`)]);
   });
 
-  it("boots the template when its frozen memory is lost", async () => {
+  it("does not boot the template when its frozen memory is lost, and names the way out", async () => {
     const { template_id: id } = await committed(await commit());
     await node.records.update("artifact", `${id}.memory`, () => null);
     await node.replicas.stop();
     setup.fake.files.delete(join(setup.dir, "templates", `${id}.g1`));
     await crash();
-    await waitFor(() => setup.fake.boots.length === 1);
+    await waitFor(() => node.facts.get("replica", id)?.status === "FAILED");
+    expect(JSON.stringify(node.facts.get("replica", id))).toContain(`redo ${id} --discard-memory`);
+    expect(setup.fake.boots).toEqual([]);
+  });
+
+  it("refuses an instance type that no node has", async () => {
+    await expect(commit("c1", { create_request: { instance_type: "gpu" } })).rejects.toThrow(
+      "must be cubebox",
+    );
   });
 
   it("refuses a blank request id", () => {
