@@ -112,13 +112,13 @@ it("finds missing chunks in a pull, before a guest has missed them", async () =>
 it("ends a start and a read that find the damage only after they have begun", async () => {
   await cli(node, "run --name late", base.image, "sleep", "0");
   await losePacks();
-  const [start, copy] = await Promise.all([
+  const [start, read] = await Promise.all([
     node.cli(["sandbox", "start", "late"]),
     node.cli(["run", "--rm", base.image, "md5sum", "/task"]),
   ]);
-  for (const { code, stderr } of [start, copy]) {
+  for (const { code, stderr } of [start, read]) {
     expect(code).not.toBe(0);
-    expect(stderr).toMatch(new RegExp(`the image .*${baseId}.* damaged`));
+    expect(stderr).toMatch(/image.*artifact rfs-\w+ is damaged/);
   }
   expect(await node.get("/v1/sandboxes/late")).toMatchObject({ status: "STOPPED" });
 });
