@@ -137,7 +137,7 @@ test("another client's command waits for the host folder, but a mounted folder n
   const serving = tryCli(`sandbox mount early ${folder}:/root`);
   await writing;
   expect(existsSync(join(folder, "note"))).toBe(true);
-  const forked = await post("/early/fork", { count: 1 });
+  const forked = await post("/early/fork", { count: 1, serves_folders: true });
   const [copy] = forked.body["items"] as { sandbox: Row }[];
   expect(await sh(String(copy?.sandbox["sandbox_id"]), "cat /start")).toBe(savedStart);
   await cli("rm -f early");

@@ -127,7 +127,7 @@ test("a commit continues with volumes, and its root filesystem has their files",
   await cli("tpl", "commit", "db", "--name", "filled", "--wait");
   expect(await cli("run", "--rm", "filled", "cat", "/dev/shm/note")).toBe("memory\n");
   expect(await readCopy("filled", "--node", "b")).toBe(thrice("next"));
-  await cli("tpl", "redo", "filled", "--wait");
+  await cli("tpl", "redo", "filled", "--wait", "--discard-memory");
   const script = `cat ${FILES}; stat -c %u /data/row; ls /dev/shm`;
   expect(await cli("run", "--rm", "filled", "sh", "-c", script)).toBe(`${thrice("next")}70\n`);
   await expect.poll(countVolumes).toBe(2);

@@ -96,7 +96,7 @@ static void reset_private_connections(void) {
   }
 }
 
-void reset_cut_connections(int was_paused) {
+void reset_cut_connections(int keeps_peers) {
   probe_connections("net/tcp"), probe_connections("net/tcp6");
-  if (!was_paused) reset_private_connections();
+  if (!keeps_peers) reset_private_connections();
 }

@@ -36,13 +36,13 @@ static void renew_host_name(const char *name, int is_chosen) {
   remember(&given_name, name);
 }
 
-void renew_identity(struct reader from) {
-  const char *name = read_text(&from), *texts[FILES] = {0};
-  for (uint32_t count = read_u32(&from); count > 0 && from.at < from.end; count--) {
-    const char *file = read_text(&from), *text = read_text(&from);
+void renew_identity(struct reader *from) {
+  const char *name = read_text(from), *texts[FILES] = {0};
+  for (uint32_t count = read_u32(from); count > 0 && from->at < from->end; count--) {
+    const char *file = read_text(from), *text = read_text(from);
     for (int at = 0; at < FILES; at++) if (!strcmp(file, NAMES[at])) texts[at] = text;
   }
-  int is_name_chosen = read_u32(&from);
+  int is_name_chosen = read_u32(from);
   if (*name && is_in_guest) renew_host_name(name, is_name_chosen);
   for (int at = 0; at < FILES && identity_fd >= 0; at++) if (texts[at]) renew_file(at, texts[at], is_name_chosen);
   if (texts[MACHINE_ID]) note_sandbox(texts[MACHINE_ID]);

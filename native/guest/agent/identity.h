@@ -4,6 +4,6 @@
 #include "payload.h"
 
 /* Reads the host name, the files by name and content, and whether a user has chosen the host name. */
-void renew_identity(struct reader from);
+void renew_identity(struct reader *from);
 
 #endif

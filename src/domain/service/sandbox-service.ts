@@ -24,6 +24,14 @@ import type {
 } from "../sandbox/sandbox-requests.ts";
 import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 
+/** What only the fork of a whole network adds to the fork of each member. */
+export interface NetworkFork {
+  /** Of the copies. */
+  readonly ids?: readonly string[] | undefined;
+  /** The peers are copied too, so that the connections to them continue. */
+  readonly keepsPeers?: boolean;
+}
+
 /**
  * With `e2b`, a lone allow list denies nothing, a removal of all network rules keeps those of the
  * template, and new HTTP rules take the place of all rules that set headers.
@@ -121,7 +129,7 @@ export interface SandboxService {
    */
   fork(
     id: string,
-    request: ForkSandboxRequest & { readonly ids?: readonly string[] | undefined },
+    request: ForkSandboxRequest & NetworkFork,
     context: CallContext,
   ): Promise<readonly ForkedSandbox[]>;
   /**

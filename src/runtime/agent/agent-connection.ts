@@ -80,6 +80,8 @@ export interface GuestIdentity {
   readonly hostName: string;
   /** A user has given the host name, which then replaces a name that a program has set. */
   readonly isNameChosen?: boolean;
+  /** Otherwise the agent resets the connections in private networks. */
+  readonly keepsPeers?: boolean;
   /** Contents of the files that are the sandbox's own, such as `hosts`. */
   readonly files: Readonly<Record<string, string>>;
 }
@@ -475,7 +477,15 @@ export class AgentConnection implements Sender {
     this.#streams.delete(stream);
   }
 
-  renew({ epochMs, entropy, hostName, isNameChosen = false, files }: GuestIdentity): void {
+  renew(identity: GuestIdentity): void {
+    const {
+      epochMs,
+      entropy,
+      hostName,
+      files,
+      isNameChosen = false,
+      keepsPeers = false,
+    } = identity;
     const seconds = Math.floor(epochMs / 1_000);
     const nanoseconds = Math.round((epochMs - seconds * 1_000) * 1e6);
     const pairs = Object.entries(files);
@@ -484,7 +494,7 @@ export class AgentConnection implements Sender {
       0,
       encode(
         ...[BigInt(seconds), BigInt(nanoseconds), entropy.length, entropy, hostName],
-        ...[pairs.length, ...pairs.flat(), Number(isNameChosen)],
+        ...[pairs.length, ...pairs.flat(), Number(isNameChosen), Number(keepsPeers)],
       ),
     );
   }

@@ -278,7 +278,7 @@ export class MemberRequests {
       operation_id === undefined
         ? undefined
         : listCopyIds(operation_id, { sandbox_id, node_id }, count);
-    return sandboxes.fork(sandbox_id, { count, ids }, context);
+    return sandboxes.fork(sandbox_id, { count, ids, keepsPeers: true }, context);
   }
 
   async #discardHere({ sandbox_id, count, undoes }: z.infer<typeof discardSchema>): Promise<void> {

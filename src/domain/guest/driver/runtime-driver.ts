@@ -503,6 +503,8 @@ export interface RuntimeDriver {
         readonly volumes?: readonly DriverVolume[];
       }[];
       guest: GuestSpec;
+      /** The connections in private networks continue. */
+      keepsPeers?: boolean | undefined;
     },
     options?: { signal?: AbortSignal },
   ): Promise<readonly (DriverSandbox | Error)[]>;

@@ -44,12 +44,14 @@ export interface GuestOwner {
   readonly guest: Pick<GuestSpec, "options">;
 }
 
-/** What a guest that was paused keeps. */
+/** What a restored guest keeps. */
 export interface Continuation {
   /** The guest's earlier connection, if that is to continue. */
   readonly parked?: AgentConnection | undefined;
   /** Leaves its host name, and files such as /etc/hosts, as they are. */
   readonly keepsNames?: boolean;
+  /** Its peers in private networks still know its connections. */
+  readonly keepsPeers?: boolean | undefined;
 }
 
 /**
@@ -60,12 +62,12 @@ export function initializeGuest(
   vm: OwnVm,
   { sandboxId, guest, agentVersion }: GuestOwner & { readonly agentVersion: string },
   deps: { readonly clock: Clock; readonly random: Random },
-  { parked, keepsNames = false }: Continuation = {},
+  { parked, keepsNames = false, keepsPeers = false }: Continuation = {},
 ): Initialization {
   vm.assignTo(sandboxId);
   if (!supportsConnections(agentVersion))
     return { confirmed: initializeWithoutConnection(vm.process.agent, deps) };
-  const own = createIdentity(sandboxId, vm.subnet, deps, guest.options);
+  const own = { ...createIdentity(sandboxId, vm.subnet, deps, guest.options), keepsPeers };
   const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
   return toInitialization(connectGuest(vm, deps, { identity, parked }), guest, deps.clock);
 }

@@ -58,7 +58,7 @@ async function saveOriginal(live: LiveSandbox, dir: string, wanted: readonly Cop
 export async function forkGuest(
   vms: Supervisor,
   starts: SandboxStarts,
-  { sandboxId, copies: wanted, guest }: Parameters<Fork>[0],
+  { sandboxId, copies: wanted, guest, keepsPeers }: Parameters<Fork>[0],
   options: { signal: AbortSignal },
 ): Promise<readonly (DriverSandbox | Error)[]> {
   const { sandboxesDir, random } = vms.deps;
@@ -73,7 +73,7 @@ export async function forkGuest(
     const start = (copy: Copy) =>
       queue.add(async () => {
         try {
-          const started = await starts.restore({ ...copy, snapshot, guest }, options);
+          const started = await starts.restore({ ...copy, snapshot, guest, keepsPeers }, options);
           await markOwnOrigin(copy.dir);
           return started;
         } catch (error) {

@@ -56,6 +56,7 @@ export function resumeSandbox(
       failure: "could not be resumed, and is still paused",
       parked,
       keepsNames: true,
+      keepsPeers: true,
       async prepare(dir: string) {
         const { layeredDisks, format } = vms.deps.hypervisor;
         // This check comes first, because it starts the repair of a damaged layer.

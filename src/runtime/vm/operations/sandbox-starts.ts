@@ -73,7 +73,7 @@ export class SandboxStarts {
     this.bases = new BaseSnapshots({ ...vms.deps, closing: vms.closing.signal, dir });
   }
 
-  restore: RuntimeDriver["restore"] = async (input, options = {}) => {
+  restore = async (input: RestoreInput, options: RestoreOptions = {}): Promise<DriverSandbox> => {
     if (input.from !== undefined) return this.#startAnew(input, options);
     const { volumes = [], hasMounts = false } = input;
     const needsNewAgent = hasMounts || input.guest.options?.container !== undefined;

@@ -30,7 +30,8 @@ import { supportsConnections } from "../../old-guests/index.ts";
 /** A guest normally needs less than a second. */
 const WARM_UP_MS = 30_000;
 
-export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0];
+export type RestoreInput = Parameters<RuntimeDriver["restore"]>[0] &
+  Pick<Continuation, "keepsPeers">;
 
 export interface Restored extends WarmVm, Initialization {
   /** Milliseconds from the request until the guest's processors ran. */
@@ -159,14 +160,20 @@ export async function startSandbox(
 async function restoreNew(
   deps: RestoreDeps,
   config: RestoreConfig,
-  { sandboxId, guest, dir }: RestoreInput,
+  { sandboxId, guest, dir, keepsPeers }: RestoreInput,
   began: number,
 ): Promise<Restored> {
   // Comes first, because among many running guests each step waits long for a processor.
   const backing = await fillFolder(deps, config, dir);
   const vm = await deps.launcher.prepare(config, dir);
   try {
-    const initialization = initializeFrom(deps, vm, config.snapshot, { sandboxId, guest });
+    const initialization = initializeFrom(
+      deps,
+      vm,
+      config.snapshot,
+      { sandboxId, guest },
+      { keepsPeers },
+    );
     // Must be requested first: a VM may respond to nothing while it loads the state.
     const ports = vm.forwardedPorts(config.guestPorts);
     await Promise.all([ports, loadAndResume(vm)]);

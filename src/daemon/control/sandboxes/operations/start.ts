@@ -33,6 +33,7 @@ import {
   type DriverSandbox,
   type DriverSnapshot,
   type ForkSandboxRequest,
+  type NetworkFork,
   type ForkedSandbox,
   type PoolKind,
   type RunSandboxRequest,
@@ -95,9 +96,7 @@ export type WithForkVolumes = (
   fork: (mounts: readonly SandboxMount[][]) => Promise<ForkedSandbox[]>,
 ) => Promise<ForkedSandbox[]>;
 
-interface ForkOrder extends ForkSandboxRequest, Pick<RunInput, "announceUse"> {
-  /** A network's fork chooses the ids of the copies. */
-  readonly ids?: readonly string[] | undefined;
+interface ForkOrder extends ForkSandboxRequest, NetworkFork, Pick<RunInput, "announceUse"> {
   /** Needed if the original has `mounts`. */
   readonly withVolumes?: WithForkVolumes;
 }
@@ -374,7 +373,9 @@ async function startCopies(
     }
     const guest = toRestrictedGuest(context, spec, info);
     const { newBytes } = await estimateSave(driver, original.id, guest);
-    const fork = () => driver.fork({ sandboxId: original.id, copies, guest }, { signal });
+    const { keepsPeers } = request;
+    const fork = () =>
+      driver.fork({ sandboxId: original.id, copies, guest, keepsPeers }, { signal });
     return withSpace(context.space, newBytes, fork, "save");
   });
   const results = await Promise.all(
