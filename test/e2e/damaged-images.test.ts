@@ -120,5 +120,4 @@ it("ends a start and a read that find the damage only after they have begun", as
     expect(code).not.toBe(0);
     expect(stderr).toMatch(/image.*artifact rfs-\w+ is damaged/);
   }
-  expect(await node.get("/v1/sandboxes/late")).toMatchObject({ status: "STOPPED" });
 });

@@ -119,8 +119,8 @@ export class AgentWatchdog {
     watched.silentPeriods = isExpected && isSilent ? watched.silentPeriods + 1 : 0;
     // A command may be silent for hours, but the agent responds at once.
     if (watched.silentPeriods === 1) connection.ping();
-    // The agent also responds while only a command waits for the image.
-    const lacksImage = isExpected && namesCause(this.#deps.diskNote(sandboxId));
+    // The agent may respond while a command waits for the image, and an operation waits as well.
+    const lacksImage = connection.isAwaited && namesCause(this.#deps.diskNote(sandboxId));
     watched.missingImageMs = lacksImage ? watched.missingImageMs + PERIOD_MS : 0;
     const hasWaitedEnough =
       watched.silentPeriods > MAX_UNANSWERED_PERIODS || watched.missingImageMs > MISSING_IMAGE_MS;
