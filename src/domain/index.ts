@@ -84,6 +84,7 @@ export * from "./cluster/start-list.ts";
 export * from "./cluster/releases.ts";
 export * from "./cluster/swarm.ts";
 export * from "./guest/driver/capabilities.ts";
+export * from "./guest/driver/image-wait.ts";
 export * from "./guest/commands/command-size.ts";
 export * from "./guest/compat/compat.ts";
 export * from "./guest/commands/container.ts";

@@ -91,7 +91,7 @@ async function restoreInAllWays(
       await sandbox.rollback(await sandbox.snapshot());
       return sandbox;
     },
-    fork: async (sandbox) => (await sandbox.fork())[0]!,
+    fork: async (sandbox) => (await sandbox.fork())[0],
     snapshot: async (sandbox) => client.run((await sandbox.snapshot()).id),
     commit: async (sandbox) => client.run((await sandbox.commit()).id),
   };
@@ -127,8 +127,8 @@ test("a fork gets its own name beside the lines that its guest has added", async
   const origin = await client.run("web");
   await origin.exec(`echo "127.0.0.9 orders.test" >> /etc/hosts`);
   const [fork] = await origin.fork();
-  const names = await shell(fork!, "hostname; cat /etc/hosts");
-  expect(names).toMatch(new RegExp(`^${fork!.id}\n[^]*${fork!.id}[^]*orders.test`));
+  const names = await shell(fork, "hostname; cat /etc/hosts");
+  expect(names).toMatch(new RegExp(`^${fork.id}\n[^]*${fork.id}[^]*orders.test`));
   expect(names).not.toContain(origin.id);
 });
 

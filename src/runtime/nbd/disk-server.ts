@@ -14,6 +14,7 @@ import {
   AppError,
   CHUNK_FOLDERS,
   backoffMs,
+  describeImageWait,
   errorText,
   isNoFile,
   noneIfMissing,
@@ -38,7 +39,6 @@ import {
   type FromServer,
   type ToServer,
 } from "./messages.ts";
-import { describeWait } from "./wait-notes.ts";
 import { stopAll, type WorkQueues } from "../../system/work/work-queues.ts";
 import type { WorkQueue } from "../../system/work/work-queue.ts";
 
@@ -177,7 +177,7 @@ export class DiskServer {
   /** Describes what the VM waits for. Undefined while its reads are answered. */
   note(pid: number): string | undefined {
     const digest = this.#waiting.get(pid);
-    return digest === undefined ? undefined : describeWait(this.source.problem(digest));
+    return digest === undefined ? undefined : describeImageWait(this.source.problem(digest));
   }
 
   /** Reports the notes of all waiting VMs, now and after each change, until the result is called. */

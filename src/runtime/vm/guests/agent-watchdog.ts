@@ -2,8 +2,8 @@
  * Notices guests that have stopped responding while their VM still runs. Only guests from which
  * something is expected are asked, so that idle ones are not woken.
  */
+import { isImageMissing } from "../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
-import { namesCause } from "../../nbd/wait-notes.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { DISK_FULL_NOTE } from "../hypervisor.ts";
 import { MISSING_IMAGE_MS } from "./missing-image.ts";
@@ -120,7 +120,7 @@ export class AgentWatchdog {
     // A command may be silent for hours, but the agent responds at once.
     if (watched.silentPeriods === 1) connection.ping();
     // The agent may respond while a command waits for the image, and an operation waits as well.
-    const lacksImage = connection.isAwaited && namesCause(this.#deps.diskNote(sandboxId));
+    const lacksImage = connection.isAwaited && isImageMissing(this.#deps.diskNote(sandboxId));
     watched.missingImageMs = lacksImage ? watched.missingImageMs + PERIOD_MS : 0;
     const hasWaitedEnough =
       watched.silentPeriods > MAX_UNANSWERED_PERIODS || watched.missingImageMs > MISSING_IMAGE_MS;

@@ -220,7 +220,7 @@ export class DiskReaders {
     unlessImageIsMissing(
       { clock, templateId: config.templateId, diskNote },
       connection.closed,
-    ).catch((error: AppError) => connection.close((missing = error)));
+    ).catch((error: unknown) => isAppError(error) && connection.close((missing = error)));
     try {
       signal.throwIfAborted();
       const lost = connection.closed.then(() => Promise.reject(new Error("the guest has ended")));

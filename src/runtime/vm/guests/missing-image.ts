@@ -2,8 +2,7 @@
  * Ends the wait for a guest whose image cannot be fetched. The guest's read itself goes on, because
  * an I/O error would crash programs that can continue after a repair.
  */
-import { AppError, type Clock, untilAborted } from "../../../domain/index.ts";
-import { namesCause } from "../../nbd/wait-notes.ts";
+import { AppError, type Clock, isImageMissing, untilAborted } from "../../../domain/index.ts";
 
 export const MISSING_IMAGE_MS = 60_000;
 /** Time is counted in periods, so that a stall of the daemon itself does not count. */
@@ -25,7 +24,7 @@ export async function unlessImageIsMissing<T>(watch: ImageWatch, work: Promise<T
   let waitedMs = 0;
   const check = () => {
     const note = watch.diskNote();
-    waitedMs = namesCause(note) ? waitedMs + PERIOD_MS : 0;
+    waitedMs = isImageMissing(note) ? waitedMs + PERIOD_MS : 0;
     if (waitedMs < MISSING_IMAGE_MS) return void (timer = watch.clock.after(PERIOD_MS, check));
     const text = `the image ${watch.templateId} cannot be read, and ${note}`;
     missing.abort(new AppError("fetch_failed", text));

@@ -2,8 +2,8 @@
 const WAITS = "its guest waits for parts of its image";
 
 /** @param problem why the parts cannot be fetched; undefined while they are only slow */
-export const describeWait = (problem: string | undefined): string =>
+export const describeImageWait = (problem: string | undefined): string =>
   problem === undefined ? WAITS : `${WAITS}: ${problem}`;
 
-export const namesCause = (note: string | undefined): boolean =>
+export const isImageMissing = (note: string | undefined): boolean =>
   note !== undefined && note !== WAITS;
