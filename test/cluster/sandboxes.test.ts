@@ -269,6 +269,7 @@ describe("a template made from a sandbox", () => {
     expect((await own.start(2, id, "sb-4")).body).toMatchObject({ template_id: id, generation: 1 });
     const redo = await cluster.node(0).request("POST", `/v1/templates/${id}/redo`, {
       memory_only: true,
+      discard_memory: true,
     });
     const redone = await cluster.node(0).ended(String(redo.body["job_id"]));
     expect(redone).toMatchObject({ status: "READY", memory_only: true, ready_node_count: 3 });
