@@ -7,6 +7,12 @@ const impure = [
   { object: "Math", property: "random", message: "take a Random" },
 ];
 
+const ownOutput = ["stdout", "stderr"].map((property) => ({
+  object: "process",
+  property,
+  message: "print with io.out or io.err, which escape control characters",
+}));
+
 const mistakes = [
   {
     selector: "ObjectExpression > SpreadElement > ObjectExpression",
@@ -106,6 +112,11 @@ export default tseslint.config(
       "no-restricted-properties": ["error", ...impure],
       "no-console": "error",
     },
+  },
+  {
+    files: ["src/{cli,client}/**"],
+    ignores: ["src/cli/{main,kit/terminal,host-check/cleaner}.ts"],
+    rules: { "no-restricted-properties": ["error", ...impure, ...ownOutput] },
   },
   {
     files: ["src/**"],

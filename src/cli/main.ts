@@ -12,7 +12,7 @@ import { formatError, unexpectedText } from "./kit/error-text.ts";
 import { catchSignals, openTerminal } from "./kit/terminal.ts";
 import { registerLocal } from "./host/local.ts";
 import { runCli } from "./run.ts";
-import { plain } from "../client/api/plain-text.ts";
+import { createPrinter } from "../client/api/plain-text.ts";
 import { realClock } from "../system/clock.ts";
 import { realRandom } from "../system/random.ts";
 
@@ -33,6 +33,8 @@ if (!isService) process.once("SIGINT", () => interrupted.abort());
 if (isService) {
   process.env["UV_THREADPOOL_SIZE"] ??= String(findConcurrency(usableCores()).poolThreads);
 }
+const out = createPrinter((text) => process.stdout.write(text));
+const err = createPrinter((text) => process.stderr.write(text));
 const EXIT_OUTPUT = 1;
 /** As the shell has it for whoever is ended by SIGPIPE. */
 const EXIT_NO_READER = 141;
@@ -42,14 +44,14 @@ process.stderr.on("error", () => undefined);
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (isService) return;
   if (error.code === "EPIPE") process.exit(EXIT_NO_READER);
-  process.stderr.write(`error: the output cannot be written: ${formatError(error)}\n`);
+  err(`error: the output cannot be written: ${formatError(error)}\n`);
   process.exit(EXIT_OUTPUT);
 });
 // A command's rejected promise that nobody waits for. The service handles its own.
 for (const event of ["uncaughtException", "unhandledRejection"] as const) {
   process.on(event, (error: unknown) => {
     if (process.listenerCount(event) > 1) return;
-    process.stderr.write(`error: ${plain(unexpectedText(error))}\n`);
+    err(`error: ${unexpectedText(error)}\n`);
     process.exit(EXIT_OUTPUT);
   });
 }
@@ -62,8 +64,8 @@ function isOutputApart(): boolean {
 /** By a link, or by what a wrapper passes on with `exec -a`. */
 const calledAs = [process.argv[1], process.argv0].map((path = "") => basename(path));
 const io: CliIo = {
-  out: (chunk) => void process.stdout.write(chunk),
-  err: (chunk) => void process.stderr.write(chunk),
+  out,
+  err,
   env: process.env,
   isTty: process.stderr.isTTY,
   get isOutputApart() {

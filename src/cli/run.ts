@@ -22,8 +22,8 @@ import { addExamples } from "./kit/examples.ts";
 import { expandIdArguments, expandImageArguments } from "./kit/object-arguments.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "../client/api/io.ts";
-import { plain } from "../client/api/plain-text.ts";
 import { requireLinuxForHostCommands } from "./host/linux-only.ts";
+import { toLines } from "../client/api/plain-text.ts";
 
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
@@ -117,10 +117,10 @@ function createProgram(io: CliIo, options: CliOptions, argv?: readonly string[])
     .option("--token-file <file>", "read the bearer token from a file")
     .addHelpText("before", EXAMPLES)
     .configureOutput({
-      writeOut: (text) => io.out(text),
-      writeErr: (text) => io.err(text),
-      outputError: (text, write) => {
-        if (!MISTAKE.test(text)) write(rewordParserError(text, argv ?? []));
+      writeOut: (text) => io.out(toLines(text)),
+      writeErr: (text) => io.err(toLines(text)),
+      outputError: (text) => {
+        if (!MISTAKE.test(text)) io.err(rewordParserError(text, argv ?? []));
       },
       getOutHelpWidth: () => io.columns || 100,
       getErrHelpWidth: () => io.columns || 100,
@@ -180,15 +180,15 @@ function report(error: unknown, io: CliIo, typed: TypedCommand | undefined): num
   if (error instanceof ExitCode) return error.code;
   // Commander prints only the errors that it throws itself, not those that an action throws.
   if (error instanceof InvalidArgumentError)
-    io.err(`error: ${plain(respellOptions(error.message, typed))}\n`);
+    io.err(`error: ${respellOptions(error.message, typed)}\n`);
   if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : EXIT_USAGE;
   if (error instanceof Interrupted) {
-    io.err(`\n${error.message}\n`);
+    io.err(["\n", `${error.message}\n`]);
     return EXIT_INTERRUPTED;
   }
   if (!isAppError(error)) {
     if (io.interrupted.aborted) return EXIT_INTERRUPTED;
-    io.err(`error: ${plain(unexpectedText(error))}\n`);
+    io.err(`error: ${unexpectedText(error)}\n`);
     return EXIT_FAILED;
   }
   const { meta } = error;
@@ -196,13 +196,13 @@ function report(error: unknown, io: CliIo, typed: TypedCommand | undefined): num
   const text = error.code === "daemon_unreachable" ? error.message : formatError(error);
   const problems = Array.isArray(meta["problems"]) ? meta["problems"].map(String) : [];
   const lines = problems.length > 1 ? problems : describeFieldErrors(error, text, typed);
-  for (const line of lines) io.err(`error: ${plain(line)}\n`);
+  for (const line of lines) io.err(`error: ${line}\n`);
   // The daemon's hint about a missing token names an HTTP header.
   const given = error.code === "unauthorized" ? undefined : meta["hint"];
   const hint = typeof given === "string" ? given : findHint(error);
-  if (hint !== undefined) io.err(`hint: ${plain(hint)}\n`);
+  if (hint !== undefined) io.err(`hint: ${hint}\n`);
   if (error.code === "internal" && typeof meta["request_id"] === "string") {
-    io.err(`request id: ${plain(meta["request_id"])}\n`);
+    io.err(`request id: ${meta["request_id"]}\n`);
   }
   return ERRORS[error.code].exit;
 }

@@ -46,10 +46,12 @@ test("a new command is covered by itself, and a daemon that is away offers nothi
   group.command("paint").argument("<template>").option("--colour <colour>", "its colour");
   program.command("load").argument("<file>").command("elsewhere").description("from elsewhere");
   const io = { env: { HOME: dir }, clock: realClock } as unknown as CliIo;
-  expect(await complete(program, ["load", ""], io)).toBe(":files\n");
-  expect(await complete(program, ["load", "else"], io)).toBe("elsewhere\tfrom elsewhere\n");
-  expect(await complete(program, ["fl"], io)).toBe("fleet\tabout the fleet\n");
-  expect(await complete(program, ["fleet", "paint", "--c"], io)).toBe("--colour\tits colour\n");
-  expect(await complete(program, ["--data-dir", ""], io)).toBe(":files\n");
-  expect(await complete(program, ["--data-dir", dir, "fleet", "paint", ""], io)).toBe("");
+  expect(await complete(program, ["load", ""], io)).toEqual([":files\n"]);
+  expect(await complete(program, ["load", "else"], io)).toEqual(["elsewhere\tfrom elsewhere\n"]);
+  expect(await complete(program, ["fl"], io)).toEqual(["fleet\tabout the fleet\n"]);
+  expect(await complete(program, ["fleet", "paint", "--c"], io)).toEqual([
+    "--colour\tits colour\n",
+  ]);
+  expect(await complete(program, ["--data-dir", ""], io)).toEqual([":files\n"]);
+  expect(await complete(program, ["--data-dir", dir, "fleet", "paint", ""], io)).toEqual([]);
 });

@@ -7,6 +7,7 @@ import { runCli } from "../../src/cli/run.ts";
 import type { CliIo } from "../../src/client/api/io.ts";
 import { listen } from "../../src/daemon/http/server/server.ts";
 import { httpFixture, realClock, type HttpFixture } from "./http-app.ts";
+import { createPrinter } from "../../src/client/api/plain-text.ts";
 
 export interface CliShell {
   readonly fixture: HttpFixture;
@@ -54,8 +55,8 @@ export async function openCliShell(
     ) {
       const ran = { code: -1, out: "", err: "" };
       const io: CliIo = {
-        out: (text) => void (ran.out += text),
-        err: (text) => void (ran.err += text),
+        out: createPrinter((text) => (ran.out += text)),
+        err: createPrinter((text) => (ran.err += text)),
         env: { TEMPLATECENTER_DATA_DIR: dir, ...env },
         isTty: terminal,
         isOutputTty: terminal,

@@ -5,7 +5,7 @@ import type { Client } from "../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const FOLLOW_MS = 1_000;
 const PAGE = 500;
@@ -80,7 +80,7 @@ async function follow(
     });
     after = page.read_to;
     for (const entry of page.items) {
-      const line = asJson ? JSON.stringify(entry) : cells(entry).map(plain).join("  ");
+      const line = asJson ? JSON.stringify(entry) : cells(entry).join("  ");
       io.out(`${line}\n`);
     }
     if (page.items.length === 0) await io.clock.sleep(FOLLOW_MS, { signal });
@@ -107,7 +107,7 @@ export function registerAudit(program: Command, context: CliContext): void {
       const query = { since, until, actor, action, subject, result, node };
       const page = await lastRows(client, query, limit);
       for (const { node_id, reason } of page.unanswered) {
-        io.err(`warning: the rows of ${plain(node_id)} are missing: ${plain(reason)}\n`);
+        io.err(`warning: the rows of ${node_id} are missing: ${reason}\n`);
       }
       if (!isFollowed) return io.out(asJson ? json(page) : table(HEAD, page.items.map(cells)));
       if (asJson) for (const entry of page.items) io.out(`${JSON.stringify(entry)}\n`);
@@ -136,7 +136,7 @@ export function registerAudit(program: Command, context: CliContext): void {
     );
 }
 
-function reportText({ nodes, unanswered }: AuditReport): string {
+function reportText({ nodes, unanswered }: AuditReport): Output {
   const rows = nodes.map((node) => [
     node.node_id,
     node.intact ? "INTACT" : "BROKEN",

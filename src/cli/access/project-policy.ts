@@ -8,6 +8,7 @@ import { orWord } from "../kit/quantities.ts";
 import { json, lines } from "../kit/table.ts";
 import { bytesPerSecond } from "../sandboxes/sandbox-limits.ts";
 import { addRuleFlags, toNetworkChange, type NetworkFlags } from "../sandboxes/sandbox-network.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const NONE = "none";
 type Ceiling = number | typeof NONE | undefined;
@@ -54,7 +55,7 @@ export function toPolicyRequest(
   };
 }
 
-export const policyText = (policy: ProjectPolicy): string =>
+export const policyText = (policy: ProjectPolicy): Output =>
   lines([
     ["network", formatNetworkRules(policy.network ?? {}) || "no rules"],
     ["ceilings", formatLimits(toCeilings(policy)) || NONE],

@@ -19,6 +19,7 @@ import {
   type PolicyFlags,
 } from "./project-policy.ts";
 import { registerSuspension } from "./project-suspension.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags extends QuotaFlags, PolicyFlags, DurableDefaultFlags {
   readonly json?: boolean;
@@ -77,7 +78,7 @@ const toSettings = (flags: Flags) => ({
   registry_logins: parseList(flags.allowLogin),
 });
 
-const formatProjects = (projects: readonly Project[]): string =>
+const formatProjects = (projects: readonly Project[]): Output =>
   table(
     ["NAME", "LIMITS", "IMAGE_PATHS", "PRIVATE_ADDRESSES", "CREATED_AT"],
     projects.map(({ name, image_paths = [], private_addresses = [], created_at, ...quota }) => [

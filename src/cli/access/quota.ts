@@ -5,7 +5,7 @@ import type { Quota, QuotaStatus } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { mebibytes, orWord, wholeSeconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const MIB = 1024 ** 2;
 const NONE = "none";
@@ -125,7 +125,7 @@ export const quotaText = (quota: Quota): string =>
     })
     .join(",");
 
-function statusText({ limits, used, disk }: QuotaStatus): string {
+function statusText({ limits, used, disk }: QuotaStatus): Output {
   const rows = Object.values<LimitOption>(OPTIONS).map((option) => {
     const limit = limits[option.field] ?? undefined;
     return [
@@ -135,7 +135,7 @@ function statusText({ limits, used, disk }: QuotaStatus): string {
     ];
   });
   const parts = Object.entries(disk).map(([kind, bytes]) => `${kind} ${formatBytes(bytes)}`);
-  return `${table(["QUOTA", "LIMIT", "USED"], rows)}disk: ${parts.join(", ")}\n`;
+  return [table(["QUOTA", "LIMIT", "USED"], rows), `disk: ${parts.join(", ")}\n`];
 }
 
 export function registerQuota(group: Command, context: CliContext): void {
@@ -147,7 +147,7 @@ export function registerQuota(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const status = await client.call("GET /v1/projects/{name}/quota", { params: { name } });
         for (const node of status.unanswered) {
-          io.err(`warning: ${plain(node)} did not respond, and counts with its last known use\n`);
+          io.err(`warning: ${node} did not respond, and counts with its last known use\n`);
         }
         io.out(flags.json === true ? json(status) : statusText(status));
       }),

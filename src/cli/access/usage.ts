@@ -4,8 +4,8 @@ import { formatBytes } from "../../domain/core.ts";
 import type { UsageReport } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import type { QueryOf } from "../../client/api/route-types.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface UsageFlags {
   readonly json?: boolean;
@@ -18,7 +18,7 @@ interface UsageFlags {
 
 const GIB_HOUR = 1_024 * 3_600;
 
-const usageText = ({ items }: UsageReport): string =>
+const usageText = ({ items }: UsageReport): Output =>
   table(
     [
       "PROJECT",
@@ -68,11 +68,11 @@ export function registerUsage(program: Command, context: CliContext): void {
           query: { project, since, until, period },
         });
         for (const { node_id, reason } of report.unanswered) {
-          io.err(`warning: the usage on ${plain(node_id)} may be incomplete: ${plain(reason)}\n`);
+          io.err(`warning: the usage on ${node_id} may be incomplete: ${reason}\n`);
         }
         if (flags.csv === true) {
           const { usageCsv } = await import("../../domain/access/usage-csv.ts");
-          io.out(usageCsv(report.items));
+          await io.write(Buffer.from(usageCsv(report.items)));
         } else {
           io.out(flags.json === true ? json(report) : usageText(report));
         }

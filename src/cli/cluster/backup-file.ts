@@ -14,6 +14,7 @@ import { readBackup, type Backup } from "../../daemon/control/backups/read.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { writeOutput } from "../kit/output-file.ts";
 import { json, lines } from "../kit/table.ts";
+import { toLines } from "../../client/api/plain-text.ts";
 
 /** Names the newest format that this command can verify. It judges the gaps itself, to keep the rest. */
 export const HEADERS = {
@@ -161,5 +162,6 @@ export async function inspectBackup(
     return io.out(flags.json ? json({ bucket_key }) : `${bucket_key}\n`);
   }
   if (!flags.settings) return showBackup(io, backup, flags, { keys: false, isComplete: true });
-  io.out((flags.json ? json : stringify)(backup.header.settings));
+  const { settings } = backup.header;
+  io.out(flags.json ? json(settings) : toLines(stringify(settings)));
 }

@@ -62,7 +62,7 @@ async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlag
     isComplete: flags.allowIncomplete !== true,
   };
   const backup = await saveBackup(io, download, file, demands);
-  showBackup(file === "-" ? { ...io, out: (text) => io.err(text) } : io, backup, flags, demands);
+  showBackup(file === "-" ? { ...io, out: io.err } : io, backup, flags, demands);
 }
 
 /** Waits until no template is pending. Returns undefined if this client has lost its access. */
@@ -108,7 +108,7 @@ async function restore(context: CliContext, client: Client, file: string, flags:
     ...sandboxes.map(({ sandbox_id, name = sandbox_id, reason }) => [`sandbox ${name}`, reason]),
   ];
   if (all.length === 0) return;
-  if (!flags.json) io.out(`\n${table(["FAILED", "REASON"], all)}`);
+  if (!flags.json) io.out(["\n", table(["FAILED", "REASON"], all)]);
   const failures = [
     ...(rows.length > 0 ? [`${rows.length} of its templates and snapshots cannot be used`] : []),
     ...(volumes.length > 0 ? [`${volumes.length} of its volumes could not be created`] : []),

@@ -3,7 +3,8 @@ import type { Command } from "commander";
 import { AppError } from "../../domain/core.ts";
 import type { BucketStatus } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, lines, table } from "../kit/table.ts";
+import { json, lines, table, sections } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -13,7 +14,7 @@ Examples:
 `;
 const POLL_MS = 2_000;
 
-function statusText(status: BucketStatus): string {
+function statusText(status: BucketStatus): Output {
   const { url, key_id, stored_count, pending_count, pending, other_clusters } = status;
   const others = other_clusters.map(({ id, entry_count }) => `${id} (${entry_count} entries)`);
   const head = lines([
@@ -24,7 +25,7 @@ function statusText(status: BucketStatus): string {
     ["other_clusters", others.join(", ")],
   ]);
   const rows = pending.map(({ kind, id, reason }) => [kind, id, reason]);
-  return rows.length === 0 ? head : `${head}\n${table(["PENDING", "ID", "REASON"], rows)}`;
+  return rows.length === 0 ? head : sections(head, table(["PENDING", "ID", "REASON"], rows));
 }
 
 function assertUsable({ url, problem }: BucketStatus): void {

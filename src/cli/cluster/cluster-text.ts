@@ -17,11 +17,12 @@ import type {
   SwarmView,
 } from "../../domain/index.ts";
 import { table } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 /** `--json` has more of them. */
 const MAX_LOST_NAMES = 20;
 
-export function statusText(view: ClusterView): string {
+export function statusText(view: ClusterView): Output {
   if (view.waiting_for !== undefined) {
     return `${view.node_id} is in no cluster yet, and waits for ${view.waiting_for}\n`;
   }
@@ -34,10 +35,10 @@ export function statusText(view: ClusterView): string {
     `quorum: ${quorum.available ? "yes" : "NO"}, voters ${quorum.voters.join(", ")}` +
       `${quorum.changing ? " (changing)" : ""}${quorum.note === "" ? "" : `; ${quorum.note}`}`,
     "",
-    table(
+    ...table(
       ["NODE", "STATE", "VOTER", "READY", "IN_SYNC", "LAG", "LEADS", "VERSION"],
       view.members.map(memberRow),
-    ).trimEnd(),
+    ).map((row) => row.trimEnd()),
   ];
   const guests = guestGroupTexts(view);
   if (guests.length > 0) lines.push("", ...guests);
@@ -53,7 +54,7 @@ export function statusText(view: ClusterView): string {
   }
   for (const divergence of view.divergence)
     lines.push("", ...divergenceLines(divergence, view.node_id));
-  return `${lines.join("\n")}\n`;
+  return lines.map((line) => `${line}\n`);
 }
 
 const lossLines = (report: LossReport, limit: number): string[] => [
@@ -61,16 +62,16 @@ const lossLines = (report: LossReport, limit: number): string[] => [
   ...lostNames(report, limit).map((name) => `  ${name}`),
 ];
 
-export const lossesText = (reports: readonly LossReport[]): string =>
+export const lossesText = (reports: readonly LossReport[]): Output =>
   reports.length === 0
     ? "no loss is reported\n"
-    : `${reports.flatMap((report) => lossLines(report, Infinity)).join("\n")}\nacknowledged\n`;
+    : [...reports.flatMap((report) => lossLines(report, Infinity)), "acknowledged"].map(
+        (line) => `${line}\n`,
+      );
 
 /** The ports that a joining host needs. */
-export const reachText = ({ addresses }: ClusterView): string =>
-  reachTexts(addresses)
-    .map((text) => `${text}\n`)
-    .join("");
+export const reachText = ({ addresses }: ClusterView): Output =>
+  reachTexts(addresses).map((text) => `${text}\n`);
 
 const memberRow = (member: MemberView): string[] => [
   member.self ? `${member.node_id} *` : member.node_id,
@@ -95,7 +96,7 @@ const divergenceLines = (divergence: Divergence, self: string): string[] => [
   ),
 ];
 
-export const leadersText = (leaders: ClusterView["leaders"]): string =>
+export const leadersText = (leaders: ClusterView["leaders"]): Output =>
   table(
     ["TEMPLATE_ID", "LEADER", "EPOCH", "SINCE", "STATE"],
     leaders.map((leader) => [
@@ -111,7 +112,7 @@ export const leadersText = (leaders: ClusterView["leaders"]): string =>
  * One row for each node that holds a part. Transfer rates are known only for the node that serves
  * the request.
  */
-export const swarmsText = (swarms: readonly SwarmView[]): string =>
+export const swarmsText = (swarms: readonly SwarmView[]): Output =>
   swarms.length === 0
     ? "no artifact is being distributed\n"
     : table(

@@ -15,6 +15,7 @@ import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { seconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
 import { evacuationError, followEvacuation, TIMED_OUT } from "./evacuation.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface DrainFlags {
   readonly move?: boolean;
@@ -44,7 +45,7 @@ async function setDrained(
   return id;
 }
 
-function contentsText(contents: NodeContents): string {
+function contentsText(contents: NodeContents): Output {
   const { node_id, responds, sandboxes, volumes } = contents;
   const summary = contentsSummary(contents);
   const head = responds
@@ -61,7 +62,11 @@ function contentsText(contents: NodeContents): string {
     ["VOLUME", "PROJECT", "SIZE"],
     volumes.map(({ name, project = "", size_bytes }) => [name, project, formatBytes(size_bytes)]),
   );
-  return `${head}:\n${sandboxes.length > 0 ? sandboxTable : ""}${volumes.length > 0 ? volumeTable : ""}`;
+  return [
+    `${head}:\n`,
+    sandboxes.length > 0 ? sandboxTable : "",
+    volumes.length > 0 ? volumeTable : "",
+  ];
 }
 
 /** @throws ExitCode at the timeout; AppError wrong_status if somebody ends the drain */

@@ -3,6 +3,7 @@ import { describeAccelerator, formatBytes } from "../../domain/core.ts";
 import type { NodeFact } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 /** `node`: list, info. */
 export function registerNode(program: Command, context: CliContext): void {
@@ -36,7 +37,7 @@ const labelsText = ({ labels }: NodeFact): string | undefined =>
     .map(([key, value]) => `${key}=${value}`)
     .join(", ");
 
-const nodeTable = (items: readonly NodeFact[]): string =>
+const nodeTable = (items: readonly NodeFact[]): Output =>
   table(
     ["NODE_ID", "NODE_IP", "STATE", "DRIVER", "STORAGE", "VERSION", "ACCELERATOR"],
     items.map((node) => [
@@ -50,7 +51,7 @@ const nodeTable = (items: readonly NodeFact[]): string =>
     ]),
   );
 
-const nodeText = (node: NodeFact): string =>
+const nodeText = (node: NodeFact): Output =>
   lines([
     ["node_id", node.node_id],
     ["node_ip", node.node_ip],

@@ -11,7 +11,7 @@ import {
 import type { StorageList } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 /** `storage`: how full the nodes' disks are. */
 export function registerStorage(program: Command, context: CliContext): void {
@@ -27,7 +27,7 @@ export function registerStorage(program: Command, context: CliContext): void {
     );
 }
 
-function storageText({ items, error }: StorageList): string {
+function storageText({ items, error }: StorageList): Output {
   const rows = table(
     ["NODE_ID", "MODE", "USED", "FREE", "TOTAL", "VOLUMES", "SNAPSHOTS", "UPDATED_AT", "ERROR"],
     items.map((report) => [
@@ -50,9 +50,9 @@ function storageText({ items, error }: StorageList): string {
   );
   const packs = items.flatMap(({ node_id, image_packs: found }) => {
     if (found === undefined) return [];
-    const largest = plain(largestImagesText(found));
+    const largest = largestImagesText(found);
     return [
-      `${node_id} keeps ${plain(imagePacksText(found))}\n`,
+      `${node_id} keeps ${imagePacksText(found)}\n`,
       largest === "" ? "" : `largest images on ${node_id}, by what each alone takes: ${largest}\n`,
     ];
   });
@@ -62,10 +62,10 @@ function storageText({ items, error }: StorageList): string {
   const largest = items.flatMap(({ node_id, largest: users }) => {
     const [objects, projects] = [largestObjectsText(users), largestProjectsText(users)];
     return [
-      objects === "" ? "" : `largest on ${node_id}: ${plain(objects)}\n`,
-      projects === "" ? "" : `largest projects on ${node_id}: ${plain(projects)}\n`,
+      objects === "" ? "" : `largest on ${node_id}: ${objects}\n`,
+      projects === "" ? "" : `largest projects on ${node_id}: ${projects}\n`,
     ];
   });
-  const missing = error === undefined ? "" : `\nsome nodes did not respond: ${error}\n`;
-  return [rows, ...held, ...caches, ...chunks, ...largest, ...packs, missing].join("");
+  const missing = error === undefined ? "" : ["\n", `some nodes did not respond: ${error}\n`];
+  return [rows, held, caches, chunks, largest, packs, missing];
 }

@@ -5,9 +5,9 @@ import type { CreatedWebhook, WebhookInfo, WebhookList } from "../../domain/inde
 import { readTextFile } from "../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
-import { json, lines, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import { json, lines, table, sections } from "../kit/table.ts";
 import type { Client } from "../../client/api/client.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags {
   readonly json?: boolean;
@@ -56,11 +56,11 @@ function webhookState({
 
 function warnUnreachable(io: CliIo, { unanswered }: Pick<WebhookList, "unanswered">): void {
   for (const { node_id, reason } of unanswered) {
-    io.err(`warning: ${node_id} is not counted: ${plain(reason)}\n`);
+    io.err(`warning: ${node_id} is not counted: ${reason}\n`);
   }
 }
 
-const listText = ({ items }: WebhookList): string =>
+const listText = ({ items }: WebhookList): Output =>
   table(
     ["NAME", "ORIGIN", "EVENTS", "STATE", "PENDING", "DROPPED", "LAST_DELIVERED_AT", "ERROR"],
     items.map((webhook) => [
@@ -70,7 +70,7 @@ const listText = ({ items }: WebhookList): string =>
     ]),
   );
 
-function infoText(info: WebhookInfo): string {
+function infoText(info: WebhookInfo): Output {
   const { failures, unanswered: _silent, ...fields } = info;
   const head = lines(Object.entries({ ...fields, state: webhookState(info) }));
   if (failures.length === 0) return head;
@@ -79,7 +79,7 @@ function infoText(info: WebhookInfo): string {
     ...[failure.next_attempt_at ?? "DROPPED", failure.error],
   ]);
   const columns = ["FAILED_AT", "EVENT", "SUBJECT", "NODE", "ATTEMPTS", "NEXT_ATTEMPT", "ERROR"];
-  return `${head}\n${table(columns, rows)}`;
+  return sections(head, table(columns, rows));
 }
 
 export function registerWebhook(program: Command, context: CliContext): void {
@@ -136,7 +136,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
       const sent = await call("POST /v1/webhooks/{name}/test", { params: { name } });
       if (flags.json === true) io.out(json(sent));
       else if (sent.delivered) io.out(`${sent.event_id} was delivered in ${sent.duration_ms} ms\n`);
-      else io.err(`error: the test event was not delivered: ${plain(sent.error ?? "")}\n`);
+      else io.err(`error: the test event was not delivered: ${sent.error ?? ""}\n`);
       if (!sent.delivered) throw new ExitCode(1);
     });
   group

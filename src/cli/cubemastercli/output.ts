@@ -15,16 +15,16 @@ export interface OldOutput {
   json(value: unknown): void;
 }
 
-const formatDetail = ([name, value]: Detail): string => `${name}: ${plain(String(value))}`;
+const formatDetail = ([name, value]: Detail): string => `${name}: ${value}`;
 
 /** As the other commands of this program write: everything to standard output. */
 export function ownOutput(io: CliIo): OldOutput {
   const details = (all: readonly Detail[]) =>
-    io.out(all.map((detail) => `${formatDetail(detail)}\n`).join(""));
+    io.out(all.map((detail) => `${formatDetail(detail)}\n`));
   return {
     details,
     heading: details,
-    line: (text) => io.out(`${plain(text)}\n`),
+    line: (text) => io.out(`${text}\n`),
     table: (head, rows) => io.out(table(head, rows)),
     json: (value) => io.out(json(value)),
   };
@@ -42,7 +42,7 @@ function formatLogTime(ms: number): string {
 const GAP = 4;
 
 /** Columns four spaces apart. Blank cells stay blank, and the last cell is not padded. */
-function wideTable(rows: readonly (readonly string[])[]): string {
+function wideTable(rows: readonly (readonly string[])[]): string[] {
   const widths = (rows[0] ?? []).map((_, column) =>
     Math.max(...rows.map((row) => plain(row[column] ?? "").length)),
   );
@@ -50,12 +50,11 @@ function wideTable(rows: readonly (readonly string[])[]): string {
     .map((row) =>
       row
         .map((cell, at) =>
-          at === row.length - 1 ? plain(cell) : plain(cell).padEnd((widths[at] ?? 0) + GAP),
+          at === row.length - 1 ? cell : plain(cell).padEnd((widths[at] ?? 0) + GAP),
         )
         .join(""),
     )
-    .map((line) => `${line}\n`)
-    .join("");
+    .map((line) => `${line}\n`);
 }
 
 const INDENT = 4;
@@ -68,17 +67,17 @@ const INDENT = 4;
 export function cubeOutput(io: CliIo): OldOutput {
   const heading = (lines: readonly string[]): void => {
     const time = formatLogTime(io.clock.now());
-    io.err(lines.map((line) => `${time}${line}\n`).join(""));
+    io.err(lines.map((line) => `${time}${line}\n`));
   };
   const write = (lines: readonly string[]): void => {
     heading(lines);
-    if (io.isOutputApart === true) io.out(lines.map((line) => `${line}\n`).join(""));
+    if (io.isOutputApart === true) io.out(lines.map((line) => `${line}\n`));
   };
   return {
     details: (all) => write(all.map(formatDetail)),
     heading: (all) => heading(all.map(formatDetail)),
-    line: (text) => write([plain(text)]),
+    line: (text) => write([text]),
     table: (head, rows) => io.out(wideTable([head, ...rows])),
-    json: (value) => io.out(`${JSON.stringify(value, null, INDENT)}\n`),
+    json: (value) => io.out(json(value, INDENT)),
   };
 }

@@ -8,7 +8,6 @@ import { createContext } from "../kit/context.ts";
 import { Interrupted } from "../../client/api/job-follow.ts";
 import { formatError, unexpectedText } from "../kit/error-text.ts";
 import type { CliIo } from "../../client/api/io.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { registerBuildCommands, registerJobCommands } from "./jobs.ts";
 import { registerMaking } from "./creation.ts";
 import { cubeOutput } from "./output.ts";
@@ -18,6 +17,7 @@ import { registerSnapshots } from "./snapshots.ts";
 import { registerTemplates } from "./templates.ts";
 import { CUBE_NAME, translateCubeArgs, takeAddress } from "./arguments.ts";
 import { type TypedCommand, describeFieldErrors } from "../kit/field-errors.ts";
+import { toLines } from "../../client/api/plain-text.ts";
 
 const EXIT_FAILED = 1;
 const EXIT_UNKNOWN = 3;
@@ -39,7 +39,10 @@ export function createCubeProgram(io: CliIo, version: string): Command {
     .option("--token <token>", "bearer token for the node")
     .option("--token-file <file>", "read the bearer token from a file")
     .addHelpText("after", ABOUT)
-    .configureOutput({ writeOut: (text) => io.out(text), writeErr: (text) => io.err(text) })
+    .configureOutput({
+      writeOut: (text) => io.out(toLines(text)),
+      writeErr: (text) => io.err(toLines(text)),
+    })
     .exitOverride();
   const shell: CubeShell = { context: createContext(io), output: cubeOutput(io) };
   const templates = program.command("template").alias("tpl").description("manage templates");
@@ -104,7 +107,7 @@ function report(error: unknown, io: CliIo, typed: TypedCommand | undefined): num
     return EXIT_UNKNOWN;
   }
   if (error instanceof Interrupted || io.interrupted.aborted) {
-    if (error instanceof Interrupted) io.err(`\n${error.message}\n`);
+    if (error instanceof Interrupted) io.err(["\n", `${error.message}\n`]);
     return EXIT_INTERRUPTED;
   }
   const text = isAppError(error)
@@ -113,6 +116,6 @@ function report(error: unknown, io: CliIo, typed: TypedCommand | undefined): num
       : formatError(error)
     : unexpectedText(error);
   const lines = isAppError(error) ? describeFieldErrors(error, text, typed) : [text];
-  io.err(`${CUBE_NAME} run fail: ${plain(lines.join("; "))}\n`);
+  io.err(`${CUBE_NAME} run fail: ${lines.join("; ")}\n`);
   return EXIT_FAILED;
 }

@@ -11,6 +11,7 @@ import { mebibytes } from "../kit/quantities.ts";
 import { type PolicyFlags, addPolicyFlags, readPolicy } from "../sandboxes/policy-flags.ts";
 import { type SizeFlags, processors, toSizeFields } from "../sandboxes/sandbox-size.ts";
 import { withCallOptions } from "../../client/api/client.ts";
+import { toLines } from "../../client/api/plain-text.ts";
 
 /** The new process prints its `export` line when it is ready. @throws ExitCode */
 async function detach(io: CliIo, logPath: string): Promise<void> {
@@ -18,10 +19,10 @@ async function detach(io: CliIo, logPath: string): Promise<void> {
   for await (const line of child.stdout ?? []) {
     io.out(String(line));
     // These are warnings about containers whose ports or binds are not served.
-    io.err(await readLog());
+    io.err(toLines(await readLog()));
     return io.err(`its log is ${logPath}; stop it with: kill ${child.pid}\n`);
   }
-  io.err(await readLog());
+  io.err(toLines(await readLog()));
   throw new ExitCode(1);
 }
 

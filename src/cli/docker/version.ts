@@ -4,9 +4,10 @@ import type { CliIo } from "../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
 import { listAll } from "../../client/api/pages.ts";
 import { formatItems } from "../lists/format.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 /** Has docker's fields. The server is the node that this client talks to. */
-async function formatVersions(client: Client, own: string, format: string): Promise<string> {
+async function formatVersions(client: Client, own: string, format: string): Promise<Output> {
   const { version } = await client.call("GET /v1/nodes/self");
   const all = { Client: { Version: own }, Server: { Version: version } };
   return formatItems(format, [all], {
@@ -38,6 +39,6 @@ export async function printVersions(
   io.out(
     flags.json === true
       ? json({ client: own, nodes })
-      : `\n${table(["NODE", "VERSION", "DRIVER", "STATUS"], rows)}`,
+      : ["\n", table(["NODE", "VERSION", "DRIVER", "STATUS"], rows)],
   );
 }

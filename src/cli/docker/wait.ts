@@ -2,7 +2,6 @@
 import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../../client/api/client.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { awaitExitCode } from "../../client/sandboxes/lifecycle.ts";
 
 /** Prints in the order of `ids`. @throws ExitCode if a sandbox was not found */
@@ -17,7 +16,7 @@ export async function printExitCodes(
       io.out(`${await awaitExitCode(client, id)}\n`);
     } catch (error) {
       if (!isAppError(error, "sandbox_not_found")) throw error;
-      io.err(`error: ${plain(error.message)}\n`);
+      io.err(`error: ${error.message}\n`);
       exit = error.row.exit;
     }
   }

@@ -1,6 +1,6 @@
 /** The results of `doctor --sandboxes`, and their text. */
-import { plain } from "../../client/api/plain-text.ts";
 import type { Finding } from "../../domain/index.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 /** The keys are the fields of the JSON output. */
 const FIGURES = {
@@ -36,11 +36,12 @@ export interface HostReport {
 }
 
 /** The columns have fixed widths, because each line is printed when its check ends. */
-export const formatFinding = ({ result, check, detail, fix }: Finding): string =>
-  `${result.padEnd(6)}${check.padEnd(13)}${plain(detail)}\n` +
-  (fix === undefined ? "" : `      fix: ${plain(fix)}\n`);
+export const formatFinding = ({ result, check, detail, fix }: Finding): Output => [
+  `${result.padEnd(6)}${check.padEnd(13)}${detail}\n`,
+  fix === undefined ? "" : `      fix: ${fix}\n`,
+];
 
-export function formatSummary({ figures, log = [], ...host }: HostReport): string {
+export function formatSummary({ figures, log = [], ...host }: HostReport): Output {
   const rows = Object.entries(FIGURES).flatMap(([key, [name, unit]]) => {
     const value = figures[key as keyof Figures];
     if (value === undefined) return [];
@@ -49,9 +50,9 @@ export function formatSummary({ figures, log = [], ...host }: HostReport): strin
   const mode = host.accelerator === "kvm" ? "KVM" : "emulation";
   const medians = host.runs > 1 ? `; repeated steps give the median of ${host.runs}` : "";
   const toSection = (title: string, lines: string[]) =>
-    lines.length === 0 ? "" : `\n${title}:\n${lines.map(plain).join("\n")}\n`;
-  return (
-    toSection(`Figures with ${mode} on Linux ${host.host_kernel}${medians}`, rows) +
-    toSection("The log of the temporary daemon", log)
-  );
+    lines.length === 0 ? "" : ["", `${title}:`, ...lines].map((line) => `${line}\n`);
+  return [
+    toSection(`Figures with ${mode} on Linux ${host.host_kernel}${medians}`, rows),
+    toSection("The log of the temporary daemon", log),
+  ];
 }

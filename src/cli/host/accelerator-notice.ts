@@ -4,6 +4,7 @@ import type { CliIo } from "../../client/api/io.ts";
 import { nodeCapabilities, reportAccelerator, type NodeFact } from "../../domain/index.ts";
 import { withWaitNotice } from "../kit/wait-notice.ts";
 import { withLocalClient } from "./daemon-process.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const POLL_MS = 100;
 /** Enough for a trial of KVM that reaches its default time limit, and the emulated boot after it. */
@@ -11,7 +12,7 @@ const MAX_WAIT_MS = 45_000;
 const UNKNOWN = "accelerator: not known yet; `templatecenter doctor` will name it\n";
 
 /** Undefined while the trial guest boots. */
-function formatNotice(node: NodeFact): string | undefined {
+function formatNotice(node: NodeFact): Output | undefined {
   const report = reportAccelerator(node);
   if (node.driver_error !== undefined && report?.state !== "waiting")
     return `no guest can start now: ${node.driver_error}\n`;
@@ -19,7 +20,7 @@ function formatNotice(node: NodeFact): string | undefined {
     return `it runs no guests, because its driver is ${node.driver}: ${node.driver_detail}\n`;
   if (report === undefined) return "";
   const { state, summary, advice } = report;
-  if (advice !== undefined) return `accelerator: ${summary}\n${advice}\n`;
+  if (advice !== undefined) return [`accelerator: ${summary}\n`, `${advice}\n`];
   return state === "trying" ? undefined : `accelerator: ${summary}\n`;
 }
 

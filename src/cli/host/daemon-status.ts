@@ -1,7 +1,7 @@
 /** `daemon status`. */
 import { type CliIo, ExitCode } from "../../client/api/io.ts";
 import { startCommand } from "../../client/api/start-hint.ts";
-import { json } from "../kit/table.ts";
+import { json, lines } from "../kit/table.ts";
 import { findDaemon, findDaemonPid } from "./daemon-process.ts";
 
 /** As `systemctl status` has it. */
@@ -14,13 +14,7 @@ export async function showDaemon(
 ): Promise<void> {
   const daemon = await findDaemon(io, data_dir);
   const status = daemon ? { status: "running", ...daemon } : { status: "stopped", data_dir };
-  io.out(
-    flags.json
-      ? json(status)
-      : Object.entries(status)
-          .map(([key, value]) => `${key}: ${value}\n`)
-          .join(""),
-  );
+  io.out(flags.json ? json(status) : lines(Object.entries(status)));
   if (daemon !== undefined) return;
   const pid = await findDaemonPid(data_dir);
   if (pid === undefined) {

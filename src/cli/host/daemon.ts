@@ -9,6 +9,7 @@ import type { ProcessPorts } from "../../daemon/start/serve.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { DEFAULT_FILE } from "./default-file.ts";
 import type { DaemonFlags } from "./start-record.ts";
+import { toLines } from "../../client/api/plain-text.ts";
 
 const FLAGS: readonly [flags: string, description: string][] = [
   ["--node-id <name>", "this node's name (default: the host name)"],
@@ -182,7 +183,7 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
           import("../../daemon/start/check.ts"),
         ]);
       const loaded = await readConfig(check, io, DEFAULT_FILE);
-      io.out(describeConfig(loaded));
+      io.out(toLines(describeConfig(loaded)));
       await checkDriver(loaded.config);
       for (const note of await unusableFiles(loaded)) io.err(`warning: ${note}\n`);
       const { problem } = traceTarget(loaded.config.otlp_endpoint, io.env);
@@ -192,5 +193,7 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
   config
     .command("example")
     .description("print an example configuration file with every key and its default")
-    .action(async () => io.out((await import("../../daemon/host/config.ts")).exampleConfig()));
+    .action(async () =>
+      io.out(toLines((await import("../../daemon/host/config.ts")).exampleConfig())),
+    );
 }

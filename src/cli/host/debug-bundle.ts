@@ -18,7 +18,7 @@ import { DEFAULT_FILE } from "./default-file.ts";
 import { collectFindings, findingsText } from "./doctor.ts";
 import { checkOutput, writeOutput } from "../kit/output-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import { plain, formatOutput } from "../../client/api/plain-text.ts";
 
 /** A daemon that is silent for this long counts as down. */
 const SILENCE_MS = 45_000;
@@ -74,13 +74,15 @@ async function collect(context: CliContext, command: Command, version: string): 
   });
   await bundle.add("doctor.txt", async () => {
     const findings = await collectFindings(context, command);
-    return findingsText(
-      findings.map((finding) => ({
-        ...finding,
-        // Errors of background work may quote values that only the daemon knows. Its log has them.
-        detail: clean(finding.detail.replace(/( has failed \d+ times): .*/, "$1")),
-        fix: finding.fix && clean(finding.fix),
-      })),
+    return formatOutput(
+      findingsText(
+        findings.map((finding) => ({
+          ...finding,
+          // Errors of background work may quote values that only the daemon knows. Its log has them.
+          detail: clean(finding.detail.replace(/( has failed \d+ times): .*/, "$1")),
+          fix: finding.fix && clean(finding.fix),
+        })),
+      ),
     );
   });
   return bundle;

@@ -45,7 +45,7 @@ export async function launchDaemon(io: CliIo, dataDir: string, { flags, env }: D
   const assertRunning = async () => {
     if (child.exitCode === null && child.signalCode === null) return;
     const lines = (await readLog()).trimEnd().split("\n");
-    io.err(`${lines.slice(-LAST_LINES).join("\n")}\n`);
+    io.err(lines.slice(-LAST_LINES).map((line) => `${line}\n`));
     throw new ExitCode(child.exitCode || 1);
   };
   const awaitUrl = async () => {

@@ -10,6 +10,7 @@ import { type HostReport, formatFinding, formatSummary } from "../host-check/rep
 import { DEFAULT_FILE } from "./default-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";
 import { readRunningStart, type DaemonFlags } from "./start-record.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 export interface SandboxFlags {
   readonly runs: number;
@@ -49,8 +50,8 @@ export async function checkSandboxes(
   config: Config,
   flags: SandboxFlags,
 ): Promise<HostReport> {
-  const print = (text: string) => (flags.json === true ? undefined : io.out(text));
-  print("\nSandboxes, in a temporary daemon of this user:\n");
+  const print = (text: Output) => (flags.json === true ? undefined : io.out(text));
+  print(["\n", "Sandboxes, in a temporary daemon of this user:\n"]);
   const report = await checkHost(io, {
     ...flags,
     config,

@@ -9,6 +9,7 @@ import { withJson, type CliContext } from "../kit/context.ts";
 import { seconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
 import type { SandboxFlags } from "./doctor-sandboxes.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 function parseUrl(text: string): string {
   if (/^https?:\/\//i.test(text) && URL.canParse(text)) return new URL(text).origin;
@@ -109,10 +110,10 @@ export async function collectFindings(
 }
 
 /** A table of the results, followed by how to fix each problem. */
-export function findingsText(findings: readonly Finding[]): string {
+export function findingsText(findings: readonly Finding[]): Output {
   const rows = findings.map(({ check, result, detail }) => [result, check, detail]);
-  const [head = "", ...texts] = table(["", "CHECK", ""], rows).trimEnd().split("\n");
+  const [head = "", ...texts] = table(["", "CHECK", ""], rows);
   const indent = " ".repeat(head.indexOf("CHECK"));
-  const fixes = findings.map(({ fix }) => (fix === undefined ? [] : [`${indent}fix: ${fix}`]));
-  return `${[head, ...texts.flatMap((text, row) => [text, ...(fixes[row] ?? [])])].join("\n")}\n`;
+  const fixes = findings.map(({ fix }) => (fix === undefined ? [] : [`${indent}fix: ${fix}\n`]));
+  return [head, texts.map((text, row) => [text, fixes[row] ?? []])];
 }

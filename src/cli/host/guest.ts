@@ -8,6 +8,7 @@ import type { GuestAssets } from "../../runtime/guest/guest-assets.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "../../daemon/host/guest-folder.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { platformOption } from "../kit/shared-flags.ts";
+import { json, lines } from "../kit/table.ts";
 
 interface InstallFlags {
   kernel?: string;
@@ -31,15 +32,9 @@ export function registerGuest(program: Command, io: CliIo): void {
     const given = command.opts<{ dir?: string }>().dir ?? io.env["TEMPLATECENTER_GUEST_DIR"];
     return resolve(given ?? defaultGuestDir(namedDir(command) ?? daemonDataDir(io.env)));
   };
-  const show = (assets: GuestAssets, json: boolean | undefined) => {
+  const show = (assets: GuestAssets, isJson: boolean | undefined) => {
     const info = { dir: dirname(assets.kernel), ...assets.versions };
-    io.out(
-      json === true
-        ? `${JSON.stringify(info, null, 2)}\n`
-        : Object.entries(info)
-            .map(([key, value]) => `${key}: ${value}\n`)
-            .join(""),
-    );
+    io.out(isJson === true ? json(info) : lines(Object.entries(info)));
   };
   guest
     .command("install")

@@ -29,6 +29,8 @@ import { givenLogin, registryOptions, type LoginFlags } from "./image-source.ts"
 import { createWaitPrinter } from "../../client/api/registry-wait.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { checkOutput, flushName, flushOutput, writeFailure } from "../kit/output-file.ts";
+import { json } from "../kit/table.ts";
+import { type Output, CLEAR_LINE } from "../../client/api/plain-text.ts";
 
 export interface BuildOptions extends LoginFlags {
   readonly output: string;
@@ -106,7 +108,7 @@ export async function buildImage(
     await image.close();
     if (buildPath !== target) await rename(buildPath, target);
     if (options.sync) await flushName(target);
-    if (io.isTty) io.err("\r\u001b[2K");
+    if (io.isTty) io.err(CLEAR_LINE);
     if (options.manifest !== undefined) {
       await writeManifest(options.manifest, encodeChunkManifest(result.manifest));
       if (options.sync) await flushOutput(options.manifest);
@@ -122,13 +124,13 @@ export async function buildImage(
         ...result.timings,
       },
     };
-    io.out(options.json === true ? `${JSON.stringify(summary, null, 2)}\n` : builtText(summary));
+    io.out(options.json === true ? json(summary) : builtText(summary));
   } finally {
     await rm(scratchDir, { recursive: true, force: true });
   }
 }
 
-const builtText = (summary: { timings_ms: Readonly<Record<string, number>> }): string =>
+const builtText = (summary: { timings_ms: Readonly<Record<string, number>> }): Output =>
   asText({ ...summary, timings_ms: withoutUnit(summary.timings_ms) });
 
 const storedChunks = (manifest: ChunkManifest): number =>
@@ -161,9 +163,10 @@ const progressOn =
     if (!io.isTty) return;
     const share = at.totalBytes === 0 ? 1 : at.downloadedBytes / at.totalBytes;
     const layers = `layer ${at.completedLayers} of ${at.totalLayers}`;
-    io.err(
-      `\r\u001b[2K${at.phase} ${Math.round(share * 100)} % · ${layers} · ${at.entries} entries`,
-    );
+    io.err([
+      CLEAR_LINE,
+      `${at.phase} ${Math.round(share * 100)} % · ${layers} · ${at.entries} entries`,
+    ]);
   };
 
 function summarizeBuild(image: ResolvedImage, output: string, result: RootfsBuildResult) {
@@ -181,13 +184,11 @@ function summarizeBuild(image: ResolvedImage, output: string, result: RootfsBuil
   };
 }
 
-const asText = (values: Record<string, unknown>): string =>
-  Object.entries(values)
-    .map(([key, value]) => {
-      const text = typeof value === "string" ? value : JSON.stringify(value);
-      return `${key}: ${text}\n`;
-    })
-    .join("");
+const asText = (values: Record<string, unknown>): Output =>
+  Object.entries(values).map(([key, value]) => {
+    const text = typeof value === "string" ? value : JSON.stringify(value);
+    return `${key}: ${text}\n`;
+  });
 
 /** Prints the digest of an ext4 file. @throws AppError when it does not match the manifest */
 export async function verifyFile(file: string, options: VerifyOptions, io: CliIo): Promise<void> {
@@ -203,7 +204,7 @@ export async function verifyFile(file: string, options: VerifyOptions, io: CliIo
     size_bytes: manifest.sizeBytes,
     matches_manifest: expected === undefined ? "not checked" : "yes",
   };
-  io.out(options.json === true ? `${JSON.stringify(summary, null, 2)}\n` : asText(summary));
+  io.out(options.json === true ? json(summary) : asText(summary));
 }
 
 async function readManifest(path: string): Promise<Uint8Array> {

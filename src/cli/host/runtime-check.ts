@@ -9,7 +9,7 @@ import { CHECKS, runChecks, type CheckResult } from "../../runtime/exec/check/ru
 import type { CliIo } from "../../client/api/io.ts";
 import { SILENT_LOG } from "../kit/silent-log.ts";
 import { json } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 export interface CheckOptions {
   readonly rootfs?: string;
@@ -68,9 +68,9 @@ export async function checkExecutable(
 
 const RESULT_WIDTH = "not reached".length;
 
-const formatResult = ({ id, rule, result, detail }: CheckResult): string => {
-  const found = detail === "" || result === "not offered" ? "" : `    ${plain(detail)}\n`;
-  return `${result.padEnd(RESULT_WIDTH)}  ${id}: ${rule}\n${found}`;
+const formatResult = ({ id, rule, result, detail }: CheckResult): Output => {
+  const found = detail === "" || result === "not offered" ? "" : `    ${detail}\n`;
+  return [`${result.padEnd(RESULT_WIDTH)}  ${id}: ${rule}\n`, found];
 };
 
 function conclude(results: readonly CheckResult[], options: CheckOptions, io: CliIo): void {

@@ -1,6 +1,7 @@
 /** `templatecenter install-units`: copies the service's files to where systemd looks for them. */
 import type { Command } from "commander";
 import type { CliIo } from "../../client/api/io.ts";
+import { json } from "../kit/table.ts";
 
 interface Flags {
   readonly prefix: string;
@@ -37,10 +38,10 @@ export function registerUnits(program: Command, io: CliIo, called: string): void
         kept: [...units.kept, ...(linked?.isNew === false ? links : [])],
         next: [...(linked?.next ?? []), ...units.next],
       };
-      if (flags.json === true) return io.out(`${JSON.stringify(done, null, 2)}\n`);
+      if (flags.json === true) return io.out(json(done));
       for (const path of done.written) io.out(`wrote ${path}\n`);
       for (const path of done.kept) io.out(`kept ${path}\n`);
-      io.err(`next, as root:\n${done.next.map((line) => `  ${line}\n`).join("")}`);
+      io.err(["next, as root:\n", done.next.map((line) => `  ${line}\n`)]);
       io.err("to complete commands in your shell, see: templatecenter completion --help\n");
     });
 }
@@ -55,9 +56,9 @@ async function remove(
   const link = await unlinkOldName(own);
   const units = await removeUnits(flags);
   const done = { ...units, removed: [...units.removed, ...(link === undefined ? [] : [link])] };
-  if (flags.json === true) return io.out(`${JSON.stringify(done, null, 2)}\n`);
+  if (flags.json === true) return io.out(json(done));
   for (const path of done.removed) io.out(`removed ${path}\n`);
   for (const path of done.kept) io.out(`kept ${path}\n`);
   if (done.removed.length === 0) return io.err("nothing was installed there\n");
-  io.err(`next, as root:\n${done.next.map((line) => `  ${line}\n`).join("")}`);
+  io.err(["next, as root:\n", done.next.map((line) => `  ${line}\n`)]);
 }

@@ -19,7 +19,6 @@ import { followJob, hintFor, Interrupted } from "../../client/api/job-follow.ts"
 import { formatError } from "../kit/error-text.ts";
 import { ExitCode } from "../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { newKey } from "../kit/template-args.ts";
 import { downloadRootfs, type WantedFile } from "./download.ts";
 import {
@@ -36,6 +35,7 @@ import { readArtifact } from "./request.ts";
 import { ensureFreeSpace } from "./rootfs.ts";
 import { openCubeService, type CubeService, type ListedTemplate } from "./service.ts";
 import { uploadTemplate } from "./upload.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 export interface CubeFlags {
   readonly all?: true;
@@ -154,7 +154,7 @@ async function take(run: Run, found: Found, file: WantedFile, name: string) {
   const { old, templateId } = found;
   const path = join(folder, `${file.sha256}.ext4`);
   const copy = `${path}.roomy`;
-  const say = (text: string) => io.err(`${plain(old.template_id)}: ${plain(text)}\n`);
+  const say = (text: string) => io.err(`${old.template_id}: ${text}\n`);
   await downloadRootfs(service, file, path, { clock: io.clock, signal, say });
   const wanted = parseSizeBytes(readArtifact(found.request).writableLayerSize) ?? 0;
   try {
@@ -289,7 +289,7 @@ async function ended({ context, client }: Run, result: Result): Promise<Result> 
 
 const HEAD = ["TEMPLATE_ID", "NAME", "RESULT", "HERE", "NOTE"];
 
-const reportText = (results: readonly Result[]): string =>
+const reportText = (results: readonly Result[]): Output =>
   table(
     HEAD,
     results.map(({ template_id, name, outcome, local_template_id, note }) => [

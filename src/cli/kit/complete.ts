@@ -6,7 +6,6 @@ import type { Argument, Command, Option } from "commander";
 import { JOB_STATUSES, TEMPLATE_STATUSES, qualifiedName } from "../../domain/core.ts";
 import { createClient, findTarget, type ConnectionOptions } from "../../client/api/client.ts";
 import type { CliIo } from "../../client/api/io.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import type { Client } from "../../client/api/client.ts";
 
 /** Tells the shell to complete names of files. */
@@ -247,7 +246,7 @@ export async function complete(
   program: Command,
   given: readonly string[],
   io: CliIo,
-): Promise<string> {
+): Promise<string[]> {
   // Bash takes `--node=a` for three words.
   const words = given.filter((word, at) => word !== "=" || at === given.length - 1);
   const last = words.at(-1) ?? "";
@@ -255,15 +254,11 @@ export async function complete(
   const typed = option === "" ? words.slice(0, -1) : [...words.slice(0, -1), option.slice(0, -1)];
   const word = value ?? (last === "=" ? "" : last);
   const found = await candidatesAt(findCursor(program, typed), word, io);
-  if (found.some((candidate) => candidate.value === FILES)) return `${FILES}\n`;
+  if (found.some((candidate) => candidate.value === FILES)) return [`${FILES}\n`];
   // Several builds may have one name; the first is the newest.
   const byValue = new Map(found.toReversed().map((candidate) => [candidate.value, candidate]));
   return [...byValue.values()]
     .toReversed()
     .filter((candidate) => candidate.value !== "" && candidate.value.startsWith(word))
-    .map(
-      (candidate) =>
-        `${option}${plain(candidate.value)}\t${plain(candidate.about).replaceAll("\t", " ")}\n`,
-    )
-    .join("");
+    .map((candidate) => `${option}${candidate.value}\t${candidate.about.replaceAll("\t", " ")}\n`);
 }

@@ -1,6 +1,7 @@
 /** `completion`: prints the script with which a shell completes command lines of this program. */
 import { Argument, type Command } from "commander";
 import type { CliIo } from "../../client/api/io.ts";
+import { toLines } from "../../client/api/plain-text.ts";
 
 /** First word of the command that the scripts call; the words typed so far follow. */
 export const COMPLETE = "__complete";
@@ -88,5 +89,5 @@ export function registerCompletion(program: Command, io: CliIo): void {
     .description("print a script that lets a shell complete commands, flags, ids and names")
     .addArgument(new Argument("<shell>", "the shell").choices(Object.keys(SCRIPTS)))
     .addHelpText("after", HELP)
-    .action((shell: string) => io.out(SCRIPTS[shell] ?? ""));
+    .action((shell: string) => io.out(toLines(SCRIPTS[shell] ?? "")));
 }

@@ -5,10 +5,10 @@ import type { Client } from "../../client/api/client.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { distribution } from "../../client/api/job-watch.ts";
 import { lines } from "./table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 /** A job as `name: value` lines. */
-export const jobLines = (job: JobInfo): string =>
+export const jobLines = (job: JobInfo): Output =>
   lines([
     ["job_id", job.job_id],
     ["template_id", job.template_id],
@@ -60,7 +60,7 @@ export function printJobResult(io: CliIo, job: JobInfo, name?: string): void {
   const { template_id: id, ready_node_count: ready, expected_node_count: expected } = job;
   const subject = `template ${name === undefined ? id : `${name} (${id})`}`;
   if (job.status !== "READY") return io.out(`${subject} is being made by job ${job.job_id}\n`);
-  if (job.warning) io.err(`warning: ${plain(job.warning)}\n`);
+  if (job.warning) io.err(`warning: ${job.warning}\n`);
   io.out(`${subject} is ready${expected > 1 ? ` on ${ready} of ${expected} nodes` : ""}\n`);
   io.err(`start it with: templatecenter run ${name ?? id}\n`);
 }

@@ -1,6 +1,7 @@
 /** Shows the projects of objects. */
 import { isShared, type Owned, type Shareable } from "../../domain/core.ts";
 import { table } from "./table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 export function ownerLines(template: Shareable): (readonly [string, string])[] {
   const { kind, project } = template;
@@ -13,7 +14,7 @@ export function tableWithProjects(
   head: readonly string[],
   rows: readonly (readonly string[])[],
   owners: readonly Owned[],
-): string {
+): Output {
   if (owners.every(({ project }) => project === undefined)) return table(head, rows);
   const withProject = rows.map((row, index) => [...row, owners[index]?.project ?? ""]);
   return table([...head, "PROJECT"], withProject);

@@ -1,9 +1,9 @@
 /** Text output: tables with fitting columns, `name: value` lines, sizes. */
 import { formatBytes } from "../../domain/core.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import { plain, type Output, toLines } from "../../client/api/plain-text.ts";
 
 /** Columns two spaces apart, as wide as their widest cell; an empty cell is shown as `-`. */
-export function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
+export function table(head: readonly string[], rows: readonly (readonly string[])[]): string[] {
   const cells = [head, ...rows.map((row) => row.map((cell) => plain(cell) || "-"))];
   const widths = head.map((_, column) =>
     Math.max(...cells.map((row) => (row[column] ?? "").length)),
@@ -15,19 +15,22 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
         .join("  ")
         .trimEnd(),
     )
-    .map((line) => `${line}\n`)
-    .join("");
+    .map((line) => `${line}\n`);
 }
 
 /** `name: value` lines; pairs without a value are left out. */
-export const lines = (pairs: readonly (readonly [string, unknown])[]): string =>
+export const lines = (pairs: readonly (readonly [string, unknown])[]): string[] =>
   pairs
     .filter(([, value]) => value !== undefined && value !== "")
-    .map(([name, value]) => `${name}: ${plain(String(value))}\n`)
-    .join("");
+    .map(([name, value]) => `${name}: ${String(value)}\n`);
 
 /** Space on the responding node's disk, which is less than the size where a file has holes. */
 export const diskText = (bytes: number | undefined): string =>
   bytes === undefined ? "" : formatBytes(bytes);
 
-export const json = (value: unknown): string => `${JSON.stringify(value, null, 2)}\n`;
+export const json = (value: unknown, indent = 2): string[] =>
+  toLines(`${JSON.stringify(value, null, indent)}\n`);
+
+/** Puts an empty line between the sections. */
+export const sections = (...parts: readonly Output[]): Output =>
+  parts.map((part, at) => (at === 0 ? part : ["\n", part]));

@@ -1,7 +1,7 @@
 /** Says what a command waits for. Only on a terminal, because scripts read standard error too. */
 import type { Client } from "../../client/api/client.ts";
 import type { CliIo } from "../../client/api/io.ts";
-import { CLEAR_LINE } from "../../client/api/job-watch.ts";
+import { CLEAR_LINE } from "../../client/api/plain-text.ts";
 
 const NOTICE_MS = 2_000;
 
@@ -31,7 +31,7 @@ export async function withWaitNotice<T>(
   if (!io.isTty) return work;
   const timer = io.clock.after(NOTICE_MS, () => {
     const subject = describe();
-    if (subject !== undefined) io.err(`${CLEAR_LINE}waiting for ${subject}\n`);
+    if (subject !== undefined) io.err([CLEAR_LINE, `waiting for ${subject}\n`]);
   });
   return work.finally(() => timer.cancel());
 }

@@ -1,7 +1,7 @@
 /** `--format`: the part of Go's templates that is usual with docker. */
 import { AppError } from "../../domain/core.ts";
 import { table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import { plain, type Output, toLines } from "../../client/api/plain-text.ts";
 
 /** Values by the capitalised names that docker's users know. */
 export type NamedFields<T> = Readonly<Record<string, (item: T) => unknown>>;
@@ -40,6 +40,7 @@ function compileAction<T>(source: string, named: NamedFields<T>): (item: T) => s
   return (item) => {
     const value = read === undefined ? readPath(item, keys) : readPath(read(item), rest);
     if (asJson !== undefined) return JSON.stringify(value ?? null);
+    // Only the line breaks of the template begin a line.
     if (typeof value === "string") return plain(value);
     return value === undefined || value === null ? "" : JSON.stringify(value);
   };
@@ -61,14 +62,14 @@ function compileTemplate<T>(template: string, named: NamedFields<T>): (item: T) 
  * @param format `json`, a template, or `table` and a template whose columns are separated by tabs
  * @throws AppError invalid_request, also without items
  */
-export function formatItems<T>(format: string, items: readonly T[], named: NamedFields<T>): string {
+export function formatItems<T>(format: string, items: readonly T[], named: NamedFields<T>): Output {
   const text = (format === "json" ? "{{json .}}" : format).replaceAll("\\t", "\t");
   if (!text.includes("{{")) {
     throw invalid(`${format} is unknown`, "give json, or a template such as '{{.ID}}'");
   }
   if (!text.startsWith("table ")) {
     const line = compileTemplate(text.replaceAll("\\n", "\n"), named);
-    return items.map((item) => `${line(item)}\n`).join("");
+    return items.map((item) => toLines(`${line(item)}\n`));
   }
   const columns = text.slice("table ".length).split("\t");
   const cells = columns.map((column) => compileTemplate(column, named));

@@ -5,6 +5,7 @@ import { splitPair } from "../kit/pair-files.ts";
 import { json, table } from "../kit/table.ts";
 import { formatItems, type NamedFields } from "./format.ts";
 import { wantsScriptTable, type ListFlags } from "./list-flags.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 type Filter<T> = (item: T, value: string) => boolean;
 
@@ -94,13 +95,13 @@ export function printList<T>(
   view: ListView<T>,
   page: { readonly items: readonly T[]; readonly next_token?: string | undefined },
   flags: ListFlags,
-  scriptTable?: (items: readonly T[]) => string,
+  scriptTable?: (items: readonly T[]) => Output,
 ): void {
   const items = filterItems(view, page.items, flags.filter);
   const { format = "table" } = flags;
   if (flags.json === true) return io.out(json({ ...page, items }));
   if (scriptTable !== undefined && wantsScriptTable(io, flags)) return io.out(scriptTable(items));
-  if (flags.quiet === true) io.out(items.map((item) => `${view.id(item)}\n`).join(""));
+  if (flags.quiet === true) io.out(items.map((item) => `${view.id(item)}\n`));
   else if (format !== "table") io.out(formatItems(format, items, namedFields(io, view)));
   else io.out(formatTable(io, view, items, io.isOutputTty === true && flags.trunc !== false));
   if (page.next_token !== undefined) io.err(`more: --next-token ${page.next_token}\n`);

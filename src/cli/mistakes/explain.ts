@@ -3,12 +3,12 @@
  * an argument or an option's value, which may be a secret.
  */
 import type { Command, CommanderError } from "commander";
-import { plain } from "../../client/api/plain-text.ts";
 import { listExamples } from "../kit/examples.ts";
 import { commandPath, findChild, findCommand } from "../kit/command-tree.ts";
 import { secretValueHint } from "../sandboxes/secret.ts";
 import { type Advice, KNOWN_OPTIONS } from "./known-mistakes.ts";
 import { listChildren, listSimilarNames, suggestCommands } from "./suggestions.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const fullName = (command: Command): string => `templatecenter ${commandPath(command)}`.trim();
 const withoutValue = (word: string): string => word.replace(/[=\s].*/s, "");
@@ -115,7 +115,4 @@ export const explainMistake = (
   error: CommanderError,
   parsed: Command,
   createWhole: () => Command,
-): string =>
-  listLines(error, parsed, createWhole)
-    .map((line) => `${plain(line)}\n`)
-    .join("");
+): Output => listLines(error, parsed, createWhole).map((line) => `${line}\n`);

@@ -1,10 +1,10 @@
 /** Reads the images of `pull` from its arguments and files, and writes such a file. */
 import type { CliIo } from "../../client/api/io.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { absoluteReference } from "../../client/sandboxes/image-source.ts";
 import { AppError, isAppError, visibleText } from "../../domain/core.ts";
 import { normalizedReference, parseReference } from "../../formats/oci/reference.ts";
 import { readTextFile } from "../../system/text-file.ts";
+import { plain } from "../../client/api/plain-text.ts";
 
 export interface ListedImage {
   /** As the user wrote it. */

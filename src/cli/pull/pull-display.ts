@@ -1,14 +1,13 @@
 /** Shows the progress of many pulls: drawn in place on a terminal, as plain lines elsewhere. */
 import type { CliIo } from "../../client/api/io.ts";
-import { CLEAR_LINE } from "../../client/api/job-watch.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import { plain, type Output, CLEAR_LINE } from "../../client/api/plain-text.ts";
 import { durationText, formatBytes } from "../../domain/core.ts";
 import type { Pull, PullResult } from "./pull-queue.ts";
 
 const DRAW_MS = 200;
 const MAX_ROWS = 8;
 const BAR = 20;
-const LINE_UP = "\u001b[1A";
+const LINE_UP = { control: "\u001b[1A" };
 
 export type Counts = Record<PullResult["status"], number>;
 
@@ -69,7 +68,7 @@ export class PullDisplay {
     if (!io.isTty || io.env["TERM"] === "dumb") return;
     this.#draw = () => {
       const rows = this.#render([...active]);
-      io.err(`${this.#erasure()}${rows.join("\n")}`);
+      io.err([this.#erasure(), rows.map((row, at) => (at === 0 ? row : ["\n", row]))]);
       this.#drawnRows = rows.length;
       this.#timer = io.clock.after(DRAW_MS, this.#draw);
     };
@@ -89,7 +88,7 @@ export class PullDisplay {
 
   say(text: string): void {
     this.clear();
-    this.#io.err(`${plain(text)}\n`);
+    this.#io.err(`${text}\n`);
   }
 
   /** Prints the line of an image that has ended. The drawing stands for those that succeed. */
@@ -99,8 +98,8 @@ export class PullDisplay {
     else if (this.#timer === undefined) this.say(`${place} ${result.status} ${name}`);
   }
 
-  #erasure(): string {
-    return CLEAR_LINE + `${LINE_UP}${CLEAR_LINE}`.repeat(Math.max(0, this.#drawnRows - 1));
+  #erasure(): Output {
+    return [CLEAR_LINE, Array.from({ length: this.#drawnRows - 1 }, () => [LINE_UP, CLEAR_LINE])];
   }
 
   /** A row that wraps, or that leaves the top of the screen, could not be erased. */

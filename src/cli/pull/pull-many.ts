@@ -4,7 +4,6 @@ import type { Client } from "../../client/api/client.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { Interrupted } from "../../client/api/job-follow.ts";
 import { listAll } from "../../client/api/pages.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { createWaitNotice } from "../../client/api/registry-wait.ts";
 import { readImageFlags, type ImageFlags } from "../../client/sandboxes/run-target.ts";
 import { AppError } from "../../domain/core.ts";
@@ -74,7 +73,7 @@ function createEvents(
       if (!quiet) display.showResult(image.name, result);
       if (result.status === "failed" || flags.json === true) return;
       if (io.isOutputApart !== true) display.clear();
-      io.out(quiet ? `${result.template_id}\n` : `${result.template_id} ${plain(image.name)}\n`);
+      io.out(quiet ? `${result.template_id}\n` : `${result.template_id} ${image.name}\n`);
     },
   };
 }
@@ -136,5 +135,5 @@ function printResults(
   if (counts.failed === 0) return;
   const start = flags.quiet === true ? "#" : "error:";
   io.err(`${start} these images have failed; pull --file reads the lines as they are\n`);
-  io.err(listUnready(images, results, false).join(""));
+  io.err(listUnready(images, results, false));
 }

@@ -1,7 +1,6 @@
 /** Tells the user why a start or a command waits for its image. Quick runs cost no request. */
 import type { Client } from "../../client/api/client.ts";
 import type { CliIo } from "../../client/api/io.ts";
-import { plain } from "../../client/api/plain-text.ts";
 
 const START_PERIOD_MS = 1_000;
 const COMMAND_PERIOD_MS = 10_000;
@@ -19,7 +18,7 @@ async function withNotices<T>(
     // The work reports a daemon that does not respond.
     const notice = await read(ended.signal).catch(() => undefined);
     if (ended.signal.aborted) return;
-    if (notice !== undefined && notice !== printed) io.err(`${plain((printed = notice))}\n`);
+    if (notice !== undefined && notice !== printed) io.err(`${(printed = notice)}\n`);
     timer = io.clock.after(periodMs, () => void check());
   };
   let timer = io.clock.after(periodMs, () => void check());

@@ -8,6 +8,7 @@ import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
 import type { Client } from "../../client/api/client.ts";
 import { parseLink } from "../../client/sandboxes/docker-values.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface CreateFlags {
   internal?: true;
@@ -34,7 +35,7 @@ Examples:
 
 const nameLine = ({ project, name }: NetworkRecord): string => `${qualifiedName(project, name)}\n`;
 
-const networkText = (network: NetworkRecord): string =>
+const networkText = (network: NetworkRecord): Output => [
   lines([
     ["name", network.name],
     ["project", network.project],
@@ -47,7 +48,7 @@ const networkText = (network: NetworkRecord): string =>
     ["forked_from", network.forked_from],
     ["not_copied", network.not_copied?.join(", ")],
     ["created_at", network.created_at],
-  ]) +
+  ]),
   table(
     ["SANDBOX_ID", "NODE_ID", "ADDRESS", "NAMES"],
     network.members.map(({ sandbox_id, node_id, address, name, hostname, aliases }) => [
@@ -56,9 +57,10 @@ const networkText = (network: NetworkRecord): string =>
       address,
       [name ?? [], hostname ?? [], aliases].flat().join(","),
     ]),
-  );
+  ),
+];
 
-const networkTable = (items: readonly NetworkRecord[]): string =>
+const networkTable = (items: readonly NetworkRecord[]): Output =>
   table(
     ["NAME", "SUBNET", "INTERNAL", "SANDBOXES", "CREATED_AT"],
     items.map((network) => [
@@ -211,7 +213,7 @@ function registerEnvironment(group: Command, context: CliContext): void {
           silenceMs: 0,
         }),
       );
-      context.io.out(flags.json ? json(made) : made.items.map(nameLine).join(""));
+      context.io.out(flags.json ? json(made) : made.items.map(nameLine));
       const missing = [...new Set(made.items.flatMap(({ not_copied }) => not_copied ?? []))];
       if (missing.length > 0)
         context.io.err(`warning: not running, and so not copied: ${missing.join(", ")}\n`);

@@ -16,7 +16,6 @@ import type { Client } from "../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { json } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { explainCommand, explainStart } from "./image-notices.ts";
 import { catchSignals } from "./catch-signals.ts";
 import { runProcess, toProcessFields } from "../../client/sandboxes/process-stream.ts";
@@ -80,7 +79,7 @@ async function finish(io: CliIo, client: Client, id: string, action: "delete" | 
   } catch (error) {
     if (!isAppError(error)) throw error;
     if (error.code === "sandbox_not_found" || error.code === "daemon_unreachable") return;
-    io.err(`warning: could not ${action} sandbox ${id}: ${plain(error.message)}\n`);
+    io.err(`warning: could not ${action} sandbox ${id}: ${error.message}\n`);
   }
 }
 
@@ -134,7 +133,7 @@ async function runMainCommand(
     else if (end === undefined)
       io.err(`the command continues: templatecenter logs -f ${sandboxId}\n`);
     if (end === undefined) throw withOptionHint(error, command);
-    io.err(`sandbox ${sandboxId} has ended: ${plain(endText(end))}\n`);
+    io.err(`sandbox ${sandboxId} has ended: ${endText(end)}\n`);
     return toExitCode(end);
   }
 }
@@ -225,7 +224,7 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
       ? start
       : explainStart(io, client, target.templateId, start));
     const { sandbox_id: sandboxId, warning } = sandbox;
-    if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
+    if (warning !== undefined) io.err(`warning: ${warning}\n`);
     if (flags.quiet !== true) printPorts(io, sandbox, request);
     await publishClientPorts(io, client, sandboxId, flags);
     const endsHere = isAttached && flags.rm === true;

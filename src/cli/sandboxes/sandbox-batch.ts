@@ -4,7 +4,6 @@ import type { BatchEvent } from "../../domain/index.ts";
 import type { Client } from "../../client/api/client.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { readJsonLines } from "../../client/api/json-lines.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import type { BodyOf } from "../../client/api/route-types.ts";
 
 /** @throws AppError with the code of the first failure, unless all sandboxes have started */
@@ -27,7 +26,7 @@ export async function runBatch(
     if (!isJson && sandbox !== undefined) io.out(`${sandbox.sandbox_id}\n`);
     if (sandbox?.warning !== undefined) warnings.add(sandbox.warning);
     if (done === undefined) continue;
-    for (const warning of warnings) io.err(`warning: ${plain(warning)}\n`);
+    for (const warning of warnings) io.err(`warning: ${warning}\n`);
     if (failure === undefined) return;
     const text = `${done.failed} of ${body.count} sandboxes did not start: ${failure.detail}`;
     throw new AppError(isErrorCode(failure.code) ? failure.code : "internal", text);

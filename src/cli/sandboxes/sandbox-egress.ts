@@ -5,7 +5,6 @@ import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import type { Client } from "../../client/api/client.ts";
 import { type CliIo, ExitCode } from "../../client/api/io.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import {
   AppError,
   formatEgress,
@@ -24,6 +23,7 @@ import type {
 } from "../../domain/index.ts";
 import { type CliContext, collect, withJson } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 export interface EgressFlags {
   secret?: string[];
@@ -88,7 +88,7 @@ export function egressRows({ egress }: SandboxInfo): [string, string][] {
   ];
 }
 
-const requestTable = (items: readonly LoggedRequest[]): string =>
+const requestTable = (items: readonly LoggedRequest[]): Output =>
   table(
     [
       ...["TIME", "METHOD", "HOST", "PATH", "STATUS", "SENT", "RECEIVED", "RULE", "SECRETS"],
@@ -123,8 +123,8 @@ interface ChangeFlags extends EgressFlags {
 }
 
 export function reportRemoved(io: CliIo, { rules = [], proxy }: EgressRules): void {
-  for (const rule of rules) io.err(`removed the rule '${plain(formatHttpRule(rule))}'\n`);
-  if (proxy !== undefined) io.err(`removed the proxy ${plain(proxy.url)}\n`);
+  for (const rule of rules) io.err(`removed the rule '${formatHttpRule(rule)}'\n`);
+  if (proxy !== undefined) io.err(`removed the proxy ${proxy.url}\n`);
 }
 
 /** Undefined if the flags change nothing. */

@@ -5,6 +5,7 @@ import { AppError, formatNetworkRules, formatNoWayOut } from "../../domain/core.
 import type { NetworkChange, SandboxInfo } from "../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 export interface NetworkFlags {
   network?: string[];
@@ -107,7 +108,7 @@ export const networkRows = ({
   ["warning", warning],
 ];
 
-const networkText = (sandbox: SandboxInfo): string => {
+const networkText = (sandbox: SandboxInfo): Output => {
   const rows = networkRows(sandbox);
   const hasRules = rows.some(([, value]) => value !== undefined && value !== "");
   return lines([

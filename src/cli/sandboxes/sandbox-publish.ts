@@ -7,6 +7,7 @@ import { parsePortMappings } from "../../client/sandboxes/port-range.ts";
 import { AppError } from "../../domain/core.ts";
 import { startInBackground, toClientEnvironment } from "../kit/background.ts";
 import type { CliContext } from "../kit/context.ts";
+import { toLines } from "../../client/api/plain-text.ts";
 
 export function portMappingFlag(text: string, before: readonly string[] = []): string[] {
   if (parsePortMappings(text).length > 0) return [...before, text];
@@ -43,7 +44,7 @@ export async function publishInBackground(
   client: Client,
   sandboxId: string,
   ports: readonly string[],
-): Promise<string> {
+): Promise<string[]> {
   const { child, readLog } = await startInBackground(
     ["sandbox", "publish", sandboxId, ...ports],
     toStatePath(io, "ports.log"),
@@ -53,7 +54,7 @@ export async function publishInBackground(
   let text = "";
   for await (const part of child.stdout ?? []) {
     text += String(part);
-    if (text.split("\n").length > count) return text;
+    if (text.split("\n").length > count) return toLines(text);
   }
   const reason = /^error: (.*)/m.exec(await readLog())?.[1];
   throw new AppError("invalid_request", reason ?? "the process for the published ports has ended");

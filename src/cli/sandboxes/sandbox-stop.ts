@@ -6,7 +6,6 @@ import type { CliContext } from "../kit/context.ts";
 import { ExitCode } from "../../client/api/io.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { signalNumber } from "../../client/sandboxes/signal-number.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { deleteContainer, changeSandbox } from "../../client/sandboxes/lifecycle.ts";
 
 /** Sandboxes that are worked on at once: a stop may wait ten seconds for each. */
@@ -36,7 +35,7 @@ async function forEachSandbox(
         } catch (error) {
           if (!isAppError(error) || error.code === "daemon_unreachable" || ids.length === 1)
             throw error;
-          io.err(`error: ${plain(error.message)}\n`);
+          io.err(`error: ${error.message}\n`);
           exit ||= error.row.exit;
         }
       }

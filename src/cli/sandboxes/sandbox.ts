@@ -76,6 +76,7 @@ import { durableLines } from "../kit/durable-flags.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
 import { json, lines } from "../kit/table.ts";
 import { mountsText } from "./volume.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -336,7 +337,7 @@ export function registerRun(
     );
 }
 
-const sandboxText = (sandbox: SandboxInfo): string =>
+const sandboxText = (sandbox: SandboxInfo): Output =>
   lines([
     ["sandbox_id", sandbox.sandbox_id],
     ["name", sandbox.name],
@@ -399,7 +400,7 @@ const sandboxNote = ({
   (waitsForMemory({ asleep_since, pause_reason }) ? "waits for memory" : asleep_since && "asleep");
 
 /** The table has columns of names and notes only when a sandbox has one. */
-function sandboxTable(items: readonly SandboxInfo[]): string {
+function sandboxTable(items: readonly SandboxInfo[]): Output {
   const hasNames = items.some(({ name }) => name !== undefined);
   const hasNotes = items.some((sandbox) => sandboxNote(sandbox) !== undefined);
   return tableWithProjects(

@@ -1,7 +1,6 @@
 /** `secret`: keys that sandboxes use without seeing them. */
 import type { Command } from "commander";
 import type { Client } from "../../client/api/client.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { AppError, formatHttpRule, parseSecretRule, qualifiedName } from "../../domain/core.ts";
 import type { HttpRule, SecretInfo, SecretUsers } from "../../domain/index.ts";
 import { readTextFile } from "../../system/text-file.ts";
@@ -11,6 +10,7 @@ import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
 import { readRuleFlag, reportRemoved } from "./sandbox-egress.ts";
 import { setFieldSources } from "../kit/field-sources.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -91,7 +91,7 @@ async function updateSecret(io: CliIo, client: Client, name: string, flags: Valu
   return secret;
 }
 
-const secretText = (secret: SecretInfo, { items }: SecretUsers): string =>
+const secretText = (secret: SecretInfo, { items }: SecretUsers): Output => [
   lines([
     ["name", qualifiedName(secret.project, secret.name)],
     ["hosts", secret.hosts.join(", ")],
@@ -100,18 +100,25 @@ const secretText = (secret: SecretInfo, { items }: SecretUsers): string =>
     ["created_at", secret.created_at],
     ["updated_at", secret.updated_at],
     ["sandboxes", items.length],
-  ]) +
-  (items.length === 0
+  ]),
+  items.length === 0
     ? ""
-    : `\n${table(
-        ["SANDBOX_ID", "NAME", "NODE", "STATUS", "USED_IN"],
-        items.map(({ sandbox_id, name = "", node_id, status, variables, in_header }) => [
-          ...[sandbox_id, name, node_id, status],
-          [...variables.map((variable) => `$${variable}`), ...(in_header ? ["header"] : [])].join(),
-        ]),
-      )}`);
+    : [
+        "\n",
+        table(
+          ["SANDBOX_ID", "NAME", "NODE", "STATUS", "USED_IN"],
+          items.map(({ sandbox_id, name = "", node_id, status, variables, in_header }) => [
+            ...[sandbox_id, name, node_id, status],
+            [
+              ...variables.map((variable) => `$${variable}`),
+              ...(in_header ? ["header"] : []),
+            ].join(),
+          ]),
+        ),
+      ],
+];
 
-const secretTable = (items: readonly SecretInfo[]): string =>
+const secretTable = (items: readonly SecretInfo[]): Output =>
   table(
     ["NAME", "HOSTS", "VERSION", "UPDATED_AT"],
     items.map((secret) => [
@@ -169,7 +176,7 @@ export function registerSecrets(program: Command, context: CliContext): void {
         const users = await client.call("GET /v1/secrets/{name}/sandboxes", { params: { name } });
         const { items: sandboxes, unanswered } = users;
         for (const { node_id, reason } of unanswered ?? [])
-          io.err(`the sandboxes of node ${plain(node_id)} may be missing: ${plain(reason)}\n`);
+          io.err(`the sandboxes of node ${node_id} may be missing: ${reason}\n`);
         io.out(flags.json ? json({ ...secret, sandboxes, unanswered }) : secretText(secret, users));
       }),
     );

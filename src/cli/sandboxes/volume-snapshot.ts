@@ -4,12 +4,13 @@ import { formatBytes } from "../../domain/core.ts";
 import type { VolumeSnapshot } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags {
   readonly json?: boolean;
 }
 
-const snapshotTable = (items: readonly VolumeSnapshot[]): string =>
+const snapshotTable = (items: readonly VolumeSnapshot[]): Output =>
   table(
     ["NAME", "SIZE", "USED", "CREATED_AT"],
     items.map(({ name, size_bytes, used_bytes, created_at }) => [

@@ -10,6 +10,7 @@ import { json, lines, table } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
 import { registerVolumeSnapshot } from "./volume-snapshot.ts";
 import type { Client } from "../../client/api/client.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -51,7 +52,7 @@ const needsText = ({ needed_by = [] }: VolumeInfo): string | undefined =>
         )
         .join(", ");
 
-const volumeText = (volume: VolumeInfo): string =>
+const volumeText = (volume: VolumeInfo): Output =>
   lines([
     ["name", volume.name],
     ["project", volume.project],
@@ -198,7 +199,7 @@ function registerCopies(group: Command, context: CliContext): void {
     );
 }
 
-const volumeTable = (items: readonly VolumeInfo[]): string =>
+const volumeTable = (items: readonly VolumeInfo[]): Output =>
   table(
     ["NAME", "NODE_ID", "SIZE", "USED", "USED_BY", "CREATED_AT"],
     items.map((volume) => [

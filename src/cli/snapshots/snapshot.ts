@@ -15,6 +15,7 @@ import { tableWithProjects } from "../kit/owner-text.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -236,7 +237,7 @@ const holderLines = ({ nodes = [], skipped = [] }: Holders) => [
   ...skipped.map(({ reason }) => ["skipped", reason] as const),
 ];
 
-const operationText = (operation: SnapshotOperation): string =>
+const operationText = (operation: SnapshotOperation): Output =>
   lines([
     ["snapshot_id", operation.snapshot_id],
     ["sandbox_id", operation.sandbox_id],
@@ -246,7 +247,7 @@ const operationText = (operation: SnapshotOperation): string =>
     ...holderLines(operation),
   ]);
 
-const snapshotText = (snapshot: SnapshotInfo): string =>
+const snapshotText = (snapshot: SnapshotInfo): Output =>
   lines([
     ["snapshot_id", snapshot.snapshot_id],
     ["display_name", snapshot.display_name],
@@ -278,7 +279,7 @@ const snapshotText = (snapshot: SnapshotInfo): string =>
       : [["create_request", JSON.stringify(snapshot.create_request)] as const]),
   ]);
 
-const snapshotTable = (page: Page<SnapshotInfo>): string =>
+const snapshotTable = (page: Page<SnapshotInfo>): Output => [
   tableWithProjects(
     ["SNAPSHOT_ID", "NAME", "STATUS", "SANDBOX_ID", "NODE_ID", "REFS", "CREATED_AT", "ON_DISK"],
     page.items.map((snapshot) => [
@@ -292,9 +293,11 @@ const snapshotTable = (page: Page<SnapshotInfo>): string =>
       formatBytes(snapshot.rootfs_size_bytes_at_snapshot),
     ]),
     page.items,
-  ) + (page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`);
+  ),
+  page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`,
+];
 
-const treeText = (entries: readonly LineageEntry[]): string =>
+const treeText = (entries: readonly LineageEntry[]): Output =>
   table(
     ["ID", "NAME", "STATUS", "SANDBOX_ID", "CREATED_AT"],
     entries.map((lineageEntry) => [

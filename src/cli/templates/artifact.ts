@@ -6,6 +6,7 @@ import { withJson, type CliContext } from "../kit/context.ts";
 import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
 import { diskText, json, lines, table } from "../kit/table.ts";
 import type { Packages } from "../../client/api/schema.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -53,7 +54,7 @@ export function registerArtifact(program: Command, context: CliContext): void {
   registerUndelete(group, context);
 }
 
-const artifactTable = (items: readonly ArtifactInfo[]): string =>
+const artifactTable = (items: readonly ArtifactInfo[]): Output =>
   table(
     ["ARTIFACT_ID", "STATUS", "SIZE", "DIGEST", "IMAGE", "CREATED_AT", "ON_DISK"],
     items.map((artifact) => [
@@ -67,7 +68,7 @@ const artifactTable = (items: readonly ArtifactInfo[]): string =>
     ]),
   );
 
-const packageTable = ({ packages }: Packages): string =>
+const packageTable = ({ packages }: Packages): Output =>
   table(
     ["TYPE", "NAME", "VERSION"],
     packages.flatMap((lookup) => {
@@ -77,7 +78,7 @@ const packageTable = ({ packages }: Packages): string =>
     }),
   );
 
-const artifactText = (artifact: ArtifactInfo): string =>
+const artifactText = (artifact: ArtifactInfo): Output =>
   lines([
     ["artifact_id", artifact.artifact_id],
     ["status", artifact.status],

@@ -1,9 +1,9 @@
 /** Shows a running build on standard error. */
 import type { JobInfo, JobLogLine } from "../../domain/index.ts";
 import { wantsColor, type CliIo } from "../../client/api/io.ts";
-import { CLEAR_LINE, progressBar } from "../../client/api/job-watch.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import { progressBar } from "../../client/api/job-watch.ts";
 import type { BuildProgress } from "../../client/dockerfile/progress.ts";
+import { CLEAR_LINE } from "../../client/api/plain-text.ts";
 
 export interface BuildDisplay {
   /** Whether the output of steps stays visible. */
@@ -28,7 +28,7 @@ export const plainDisplay = (io: CliIo, progress: BuildProgress): BuildDisplay =
   ...SILENT_DISPLAY,
   keepsOutput: true,
   onLine(line) {
-    for (const text of progress.read(line)) io.err(`${plain(text)}\n`);
+    for (const text of progress.read(line)) io.err(`${text}\n`);
   },
 });
 
@@ -37,13 +37,13 @@ export function terminalDisplay(io: CliIo, progress: BuildProgress, first: JobIn
   let job = first;
   let latest = "";
   const draw = () =>
-    io.err(CLEAR_LINE + progressBar(job, io.columns || 80, wantsColor(io), latest || undefined));
+    io.err([CLEAR_LINE, progressBar(job, io.columns || 80, wantsColor(io), latest || undefined)]);
   return {
     keepsOutput: false,
     onLine(line) {
       const isKept = line.step !== undefined || line.level === "warn";
       for (const text of line.level === "debug" ? [] : progress.read(line)) {
-        if (isKept) io.err(`${CLEAR_LINE}${plain(text)}\n`);
+        if (isKept) io.err([CLEAR_LINE, `${text}\n`]);
         // Wide characters and tabs would make the line wrap.
         latest = isKept ? "" : text.replaceAll(/[^ -~]+/g, " ");
       }

@@ -18,7 +18,6 @@ import { followLog } from "../../client/api/job-lines.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { readStorageFlags, type StorageFlags } from "../kit/storage-flags.ts";
 import { json } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
 import { newKey } from "../kit/template-args.ts";
 import { sendUploads, cancelBuild } from "../../client/dockerfile/build-calls.ts";
 import { setFieldSources } from "../kit/field-sources.ts";
@@ -116,7 +115,7 @@ async function showBuild(io: CliIo, client: Client, running: RunningBuild): Prom
  */
 function failure(io: CliIo, job: JobInfo, printsOutput: boolean): AppError {
   const [first = "", ...output] = (job.error_message ?? "").split("\n");
-  if (printsOutput) for (const line of output) io.err(`${plain(line)}\n`);
+  if (printsOutput) for (const line of output) io.err(`${line}\n`);
   const code = job.error_code ?? "";
   const known = code in ERRORS ? (code as ErrorCode) : "internal";
   const hasEnded = first.includes("command ended") && first.includes("before it was ready");

@@ -15,6 +15,7 @@ import { checkOutput, writeFileWhole } from "../kit/output-file.ts";
 import { platformOption } from "../kit/shared-flags.ts";
 import { json, lines } from "../kit/table.ts";
 import { withWait } from "../kit/template-args.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -100,7 +101,7 @@ export async function openInput(context: CliContext, file: string): Promise<Read
   return stream;
 }
 
-const importedText = (done: Imported): string =>
+const importedText = (done: Imported): Output =>
   lines([
     ["template_id", done.template_id],
     ["kind", done.kind],

@@ -7,8 +7,9 @@ import type {
 } from "../../domain/index.ts";
 import type { Client } from "../../client/api/client.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
-import { json, lines, table } from "../kit/table.ts";
+import { json, lines, table, sections } from "../kit/table.ts";
 import type { QueryOf } from "../../client/api/route-types.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -70,12 +71,12 @@ function registerMatrix(group: Command, context: CliContext): void {
           return context.io.out(json(flags.summary === true ? { summary } : matrix));
         }
         const sums = lines(Object.entries(summary));
-        context.io.out(flags.summary === true ? sums : `${matrixText(matrix)}${sums}`);
+        context.io.out(flags.summary === true ? sums : [matrixText(matrix), sums]);
       }),
     );
 }
 
-function matrixText({ templates }: TemplateCompatMatrix): string {
+function matrixText({ templates }: TemplateCompatMatrix): Output {
   if (templates.length === 0) return "";
   const ids = [...new Set(templates.flatMap((row) => row.nodes.map((node) => node.node_id)))];
   const nodes = ids.sort();
@@ -97,8 +98,9 @@ function matrixText({ templates }: TemplateCompatMatrix): string {
         ]),
     ),
   );
-  const stale = why.length === 0 ? "" : table(["STALE", "NODE_ID", "OF", "BOUND", "NOW"], why);
-  return `${table(["TEMPLATE_ID", "NAME", "OVERALL", ...nodes], rows)}\n${stale && `${stale}\n`}`;
+  const stale =
+    why.length === 0 ? "" : [table(["STALE", "NODE_ID", "OF", "BOUND", "NOW"], why), "\n"];
+  return sections(table(["TEMPLATE_ID", "NAME", "OVERALL", ...nodes], rows), stale);
 }
 
 interface PreviewFlags {
@@ -132,7 +134,7 @@ function registerPreview(group: Command, context: CliContext): void {
     );
 }
 
-function previewText({ summary, templates, notes }: CompatPreview): string {
+function previewText({ summary, templates, notes }: CompatPreview): Output {
   const rows = templates.map((template) => [
     template.template_id,
     template.display_name,
@@ -143,7 +145,10 @@ function previewText({ summary, templates, notes }: CompatPreview): string {
     rows.length === 0
       ? "nothing would become stale\n"
       : table(["TEMPLATE_ID", "NAME", "STARTS_ELSEWHERE", "STALE_ON"], rows);
-  return `${broken}\n${lines(Object.entries(summary))}${lines(notes.map((text) => ["note", text]))}`;
+  return sections(broken, [
+    lines(Object.entries(summary)),
+    lines(notes.map((text) => ["note", text])),
+  ]);
 }
 
 function registerRescan(group: Command, context: CliContext): void {
@@ -197,7 +202,7 @@ function registerResnapshot(group: Command, context: CliContext): void {
     );
 }
 
-function resnapshotText({ current, failure, next, ...view }: ResnapshotView): string {
+function resnapshotText({ current, failure, next, ...view }: ResnapshotView): Output {
   const turn = current ?? failure ?? next;
   return lines([
     ["state", view.state],

@@ -9,7 +9,8 @@ import type {
   Unusable,
 } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { json, lines, table } from "../kit/table.ts";
+import { json, lines, table, sections } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface GcFlags {
   readonly json?: boolean;
@@ -103,16 +104,15 @@ export function registerUndelete(group: Command, context: CliContext): void {
 const isInGrace = ({ status, step }: GcReport["items"][number]): boolean =>
   status === "READY" && step === "none";
 
-const prunedText = ({ freed_bytes, unanswered }: PruneReport): string =>
-  [
-    `freed ${formatBytes(freed_bytes)}\n`,
-    ...unanswered.map(({ node_id, reason }) => `${node_id} is not pruned: ${reason}\n`),
-  ].join("");
+const prunedText = ({ freed_bytes, unanswered }: PruneReport): Output => [
+  `freed ${formatBytes(freed_bytes)}\n`,
+  ...unanswered.map(({ node_id, reason }) => `${node_id} is not pruned: ${reason}\n`),
+];
 
 const isEmpty = ({ items, orphans, evictions, unanswered, unusable = [] }: GcReport): boolean =>
   items.length + orphans.length + evictions.length + unanswered.length + unusable.length === 0;
 
-function reportText(report: GcReport): string {
+function reportText(report: GcReport): Output {
   const { trimmed_bytes: trimmed } = report;
   const parts = [
     ...(isEmpty(report) && trimmed === undefined ? ["nothing to delete\n"] : []),
@@ -130,10 +130,10 @@ function reportText(report: GcReport): string {
       ? []
       : [`nothing is deleted now: ${report.held_back ?? "see \`doctor\`"}\n`]),
   ];
-  return parts.join("\n");
+  return sections(...parts);
 }
 
-const orphansText = ({ orphans }: GcReport): string =>
+const orphansText = ({ orphans }: GcReport): Output =>
   table(
     ["ORPHAN_FILES", "NODE_ID", "SIZE", "CHANGED_AT", "DUE_AT", "STATE"],
     orphans.map((orphan) => [
@@ -147,13 +147,13 @@ const orphansText = ({ orphans }: GcReport): string =>
     ]),
   );
 
-const unusableText = (unusable: readonly Unusable[]): string =>
+const unusableText = (unusable: readonly Unusable[]): Output =>
   table(
     ["NOT_USABLE", "NODE_ID", "REASON"],
     unusable.map(({ name, node_id, reason }) => [name, node_id, reason]),
   );
 
-const evictionsText = ({ evictions }: GcReport): string =>
+const evictionsText = ({ evictions }: GcReport): Output =>
   table(
     ["SHORT_OF_ROOM", "ARTIFACT_ID", "KIND", "SIZE", "WHY"],
     evictions.map((eviction) => [
@@ -165,7 +165,7 @@ const evictionsText = ({ evictions }: GcReport): string =>
     ]),
   );
 
-function artifactsText(report: GcReport): string {
+function artifactsText(report: GcReport): Output {
   const items = table(
     ["ARTIFACT_ID", "STATUS", "STEP", "DUE_AT", "NODES", "WHY"],
     report.items.map((artifact) => [
@@ -181,11 +181,11 @@ function artifactsText(report: GcReport): string {
     ["NODE_ID", "ARTIFACTS", "SIZE"],
     report.nodes.map((node) => [node.node_id, String(node.artifacts), formatBytes(node.bytes)]),
   );
-  return `${items}\n${nodes}`;
+  return sections(items, nodes);
 }
 
-const artifactText = (explained: ArtifactWhy): string =>
-  [
+const artifactText = (explained: ArtifactWhy): Output =>
+  sections(
     lines([
       ["artifact_id", explained.artifact_id],
       ["status", explained.status],
@@ -209,10 +209,10 @@ const artifactText = (explained: ArtifactWhy): string =>
         node.sandboxes.join(",") || "-",
       ]),
     ),
-  ].join("\n");
+  );
 
-const templateText = (template: TemplateWhy): string =>
-  [
+const templateText = (template: TemplateWhy): Output =>
+  sections(
     lines([
       ["template_id", template.template_id],
       ["kind", template.kind],
@@ -237,4 +237,4 @@ const templateText = (template: TemplateWhy): string =>
         node.why || "-",
       ]),
     ),
-  ].join("\n");
+  );

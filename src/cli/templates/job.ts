@@ -8,7 +8,7 @@ import { followLog, logReader } from "../../client/api/job-lines.ts";
 import { jobLines } from "../kit/job-result.ts";
 import { watchJob } from "../../client/api/job-watch.ts";
 import { json, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -59,7 +59,7 @@ function registerReads(group: Command, context: CliContext): void {
         const page = await client.call("GET /v1/jobs", { query });
         const more = page.next_token === undefined ? "" : `more: --next-token ${page.next_token}\n`;
         const { printList, JOB_VIEW } = await import("../lists/views.ts");
-        printList(io, JOB_VIEW, page, flags, (items) => `${jobTable(items)}${more}`);
+        printList(io, JOB_VIEW, page, flags, (items) => [jobTable(items), more]);
       }),
     );
   withJson(group.command("get").alias("info"))
@@ -74,7 +74,7 @@ function registerReads(group: Command, context: CliContext): void {
     );
 }
 
-const jobTable = (items: readonly JobInfo[]): string =>
+const jobTable = (items: readonly JobInfo[]): Output =>
   table(
     ["JOB_ID", "TEMPLATE_ID", "OPERATION", "STATUS", "PHASE", "PROGRESS", "CREATED_AT", "ERROR"],
     items.map((job) => [
@@ -90,7 +90,7 @@ const jobTable = (items: readonly JobInfo[]): string =>
   );
 
 const logText = (line: JobLogLine): string =>
-  `${line.at} ${line.level.padEnd(5)} ${plain(line.message)}\n`;
+  `${line.at} ${line.level.padEnd(5)} ${line.message}\n`;
 
 interface LogFlags {
   json?: boolean;

@@ -3,6 +3,7 @@ import type { ResolveResult } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
 import { readRequest } from "../kit/template-args.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags {
   json?: boolean;
@@ -30,7 +31,7 @@ export function registerResolve(program: Command, context: CliContext): void {
     );
 }
 
-const resolvedText = (found: ResolveResult): string =>
+const resolvedText = (found: ResolveResult): Output =>
   lines([
     ["template_id", found.template_id],
     ["kind", found.kind],

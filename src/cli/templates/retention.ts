@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import type { RetentionReport } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags {
   json?: boolean;
@@ -39,7 +40,7 @@ export function registerRetention(program: Command, context: CliContext): void {
     );
 }
 
-function reportText({ items, policy, in_touch, dry_run, held_back }: RetentionReport): string {
+function reportText({ items, policy, in_touch, dry_run, held_back }: RetentionReport): Output {
   const { keep_last, unused_ttl_ms } = policy;
   if (keep_last === 0 && unused_ttl_ms === 0 && items.length === 0) {
     return "no retention rule is set: see retention_keep_last and retention_unused_ttl\n";
@@ -66,5 +67,5 @@ function reportText({ items, policy, in_touch, dry_run, held_back }: RetentionRe
   const isHeldBack = !in_touch || (dry_run && held_back !== undefined);
   const what = in_touch ? "automatic deletion is paused" : "nothing is deleted now";
   const note = isHeldBack ? `${what}: ${held_back ?? "see \`doctor\`"}\n` : "";
-  return `${table(head, rows)}${note}`;
+  return [table(head, rows), note];
 }

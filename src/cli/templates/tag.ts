@@ -5,10 +5,11 @@ import { InvalidArgumentError, type Command } from "commander";
 import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { ownerLines } from "../kit/owner-text.ts";
-import { json, lines, table } from "../kit/table.ts";
+import { json, lines, table, sections } from "../kit/table.ts";
 import { registerDurable, registerSleepAfter } from "./sandbox-defaults.ts";
 import { listAll } from "../../client/api/pages.ts";
 import type { Client } from "../../client/api/client.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface MoveFlags {
   readonly json?: boolean;
@@ -16,7 +17,7 @@ interface MoveFlags {
   readonly new?: boolean;
 }
 
-const tagText = (tag: TagRecord): string => {
+const tagText = (tag: TagRecord): Output => {
   const head = lines([
     ["name", tag.name],
     ["template_id", tag.template_id],
@@ -30,7 +31,7 @@ const tagText = (tag: TagRecord): string => {
       step.actor,
       step.rollback === true ? "rollback" : "promote",
     ]);
-  return `${head}\n${table(["TEMPLATE_ID", "AT", "BY", "HOW"], rows)}`;
+  return sections(head, table(["TEMPLATE_ID", "AT", "BY", "HOW"], rows));
 };
 
 /** Adds the `tag` commands. @see registerTemplateEdits for the edits of a template itself */

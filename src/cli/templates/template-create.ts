@@ -6,6 +6,7 @@ import { json, lines } from "../kit/table.ts";
 import { newKey } from "../kit/template-args.ts";
 import { readOldRequest, withFlags, type RequestFlags } from "../cubemastercli/request-file.ts";
 import { withNetwork } from "../cubemastercli/shell.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags extends RequestFlags {
   json?: boolean;
@@ -40,7 +41,7 @@ export function registerCreatePrepared(group: Command, context: CliContext): voi
     );
 }
 
-const createdText = (template: TemplateInfo): string =>
+const createdText = (template: TemplateInfo): Output =>
   lines([
     ["template_id", template.template_id],
     ["name", template.display_name],

@@ -3,6 +3,7 @@ import type { RenderedRequest, SandboxRequest } from "../../domain/index.ts";
 import type { CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
 import { requireTemplateId, readRequest, withId } from "../kit/template-args.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags {
   json?: boolean;
@@ -28,7 +29,7 @@ export function registerRender(group: Command, context: CliContext): void {
     );
 }
 
-function renderedText({ api_request, merged_request, host_request }: RenderedRequest): string {
+function renderedText({ api_request, merged_request, host_request }: RenderedRequest): Output {
   const host = [
     `cpu=${host_request.cpu_millis}m`,
     `mem=${host_request.memory_mib}Mi`,

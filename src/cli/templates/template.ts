@@ -21,8 +21,7 @@ import { jobLines, printJobResult } from "../kit/job-result.ts";
 import { ownerLines, tableWithProjects } from "../kit/owner-text.ts";
 import { durableLines } from "../kit/durable-flags.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
-import { diskText, json, lines, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import { diskText, json, lines, table, sections } from "../kit/table.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { seconds } from "../kit/quantities.ts";
 import {
@@ -42,6 +41,7 @@ import { registerRedo } from "./template-redo.ts";
 import { registerRender } from "./template-render.ts";
 import type { ResponseOf } from "../../client/api/route-types.ts";
 import { findImageId } from "../../client/api/image-names.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 const EXAMPLES = `
 Examples:
@@ -154,7 +154,7 @@ export function registerTemplateList(list: Command, context: CliContext): void {
     );
 }
 
-function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
+function templateTable(items: readonly TemplateInfo[], wide: boolean): Output {
   const head = ["TEMPLATE_ID", "NAME", "STATUS", "CREATED_AT", "IMAGE_INFO"];
   const more = wide ? ["VERSION", "JOB_ID", "LAST_ERROR", "SIZE", "ON_DISK"] : [];
   const showsSharing = items.some(isShared);
@@ -227,7 +227,7 @@ function registerInfo(group: Command, context: CliContext): void {
 
 type TemplateDetail = ResponseOf<"GET /v1/templates/{id}">;
 
-function templateText(template: TemplateDetail): string {
+function templateText(template: TemplateDetail): Output {
   const ca = template.cube_egress_ca_baked
     ? `added: guests trust the egress proxy's CA ${template.cube_egress_ca_fingerprint}`
     : "";
@@ -278,14 +278,14 @@ function templateText(template: TemplateDetail): string {
     ],
   ]);
   const { create_request: stored } = template;
-  const request = stored === undefined ? "" : `\n${json(stored)}`;
-  return `${head}\n${replicaTable(template.replicas)}${request}`;
+  const request = stored === undefined ? "" : ["\n", json(stored)];
+  return [sections(head, replicaTable(template.replicas)), request];
 }
 
 const consumersText = ({ copies, desired_nodes }: TemplateInfo): string =>
   `copies: ${copies}; holders: ${desired_nodes.join(", ") || "none yet"}`;
 
-const replicaTable = (items: readonly ReplicaStatus[]): string =>
+const replicaTable = (items: readonly ReplicaStatus[]): Output =>
   table(
     ["NODE_ID", "NODE_IP", "STATUS", "PHASE", "SPEC", "ERROR"],
     items.map((replica) => [
@@ -366,7 +366,7 @@ function reportFailed(
   const [first] = failed;
   if (first === undefined) return;
   if (count === 1) throw first.error;
-  for (const { id, error } of failed) io.err(`error: ${plain(id)}: ${plain(error.message)}\n`);
+  for (const { id, error } of failed) io.err(`error: ${id}: ${error.message}\n`);
   throw new AppError(first.error.code, `${failed.length} of ${count} were not deleted`);
 }
 

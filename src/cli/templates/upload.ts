@@ -6,7 +6,7 @@ import type { Client } from "../../client/api/client.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import type { CliIo } from "../../client/api/io.ts";
 import { json, table } from "../kit/table.ts";
-import { plain } from "../../client/api/plain-text.ts";
+import type { Output } from "../../client/api/plain-text.ts";
 
 interface Flags {
   readonly project?: string;
@@ -20,14 +20,14 @@ const nameOf = ({ project, sha256 }: UploadList["items"][number]): string =>
 
 function warnOfSilence(io: CliIo, { unanswered }: Pick<UploadList, "unanswered">): void {
   for (const { node_id, reason } of unanswered) {
-    io.err(`warning: ${plain(node_id)} did not respond: ${plain(reason)}\n`);
+    io.err(`warning: ${node_id} did not respond: ${reason}\n`);
   }
 }
 
 const listUploads = async (client: Client, { project }: Flags) =>
   await client.call("GET /v1/uploads", { query: { project } });
 
-const uploadTable = ({ items }: UploadList): string =>
+const uploadTable = ({ items }: UploadList): Output =>
   table(
     ["UPLOAD", "SIZE", "NODES", "EXPIRES_AT", "USED_BY"],
     items.map((upload) => [
@@ -49,7 +49,7 @@ async function deleteUploads(io: CliIo, client: Client, given: readonly string[]
       query: { project },
     });
     warnOfSilence(io, result);
-    io.out(`${plain(reference)}\n`);
+    io.out(`${reference}\n`);
   }
 }
 
@@ -68,7 +68,7 @@ export function registerUpload(program: Command, context: CliContext): void {
         warnOfSilence(io, list);
         if (flags.json === true) io.out(json(list));
         else if (flags.quiet === true)
-          for (const upload of list.items) io.out(`${plain(nameOf(upload))}\n`);
+          for (const upload of list.items) io.out(`${nameOf(upload)}\n`);
         else io.out(uploadTable(list));
       }),
     );

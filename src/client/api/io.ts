@@ -1,5 +1,6 @@
 /** The surroundings of the client commands, passed in so that tests can replace them. */
 import type { Clock } from "../../domain/index.ts";
+import type { Output } from "./plain-text.ts";
 
 export interface CliTerminal {
   size(): { columns: number; rows: number };
@@ -20,10 +21,10 @@ export class ExitCode extends Error {
 }
 
 export interface CliIo {
-  /** Writes data to standard output; one call may hold several lines. */
-  out(text: string): void;
-  /** Writes progress, hints and errors to standard error. */
-  err(text: string): void;
+  /** Prints results to standard output, with control characters escaped. */
+  readonly out: (output: Output) => void;
+  /** Prints progress, hints and errors to standard error in the same way. */
+  readonly err: (output: Output) => void;
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Whether `err` is a terminal, on which progress is drawn in place. */
   readonly isTty: boolean;
@@ -39,7 +40,7 @@ export interface CliIo {
   readStdin(): Promise<string>;
   /** Standard input as a stream, for `import -`. */
   stdin(): AsyncIterable<Uint8Array>;
-  /** Writes bytes to standard output or error. Resolves when the stream accepts more. */
+  /** Writes exact bytes to standard output or error. Resolves when the stream accepts more. */
   write(bytes: Uint8Array, to?: "stderr"): Promise<void>;
   /** The terminal on standard input; absent without one. */
   readonly terminal?: CliTerminal;

@@ -4,8 +4,9 @@ import type { JobInfo } from "../../domain/index.ts";
 import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { wantsColor } from "./io.ts";
-import { CLEAR_LINE, phaseText, progressBar, progressLine, watchJob } from "./job-watch.ts";
+import { phaseText, progressBar, progressLine, watchJob } from "./job-watch.ts";
 import { createWaitPrinter, findWait } from "./registry-wait.ts";
+import { CLEAR_LINE, formatOutput } from "./plain-text.ts";
 
 /**
  * Follows a job: with a progress bar on a terminal, with plain lines elsewhere.
@@ -30,7 +31,7 @@ export async function followJob(
       show(job);
     },
     onTrouble: (error: unknown) =>
-      io.err(`${drawn ? "\n" : ""}warning: ${errorText(error)}; still trying\n`),
+      io.err([drawn ? "\n" : "", `warning: ${errorText(error)}; still trying\n`]),
   };
   const signal = io.interrupted;
   const job = await watchJob(client, io, jobId, handlers, {
@@ -71,11 +72,11 @@ function progressPrinter(io: CliIo, isAside = false): (job: JobInfo) => void {
   return (job) => {
     const wait = findWait(job);
     if (wait !== undefined) printWait(wait);
-    const line = io.isTty ? progressBar(job, io.columns || 80, wantsColor(io)) : plainLine(job);
-    if (line === last) return;
-    last = line;
-    if (io.isTty) io.err(`${CLEAR_LINE}${line}`);
-    else if (isAside) io.err(`${line}\n`);
-    else io.out(`${line}\n`);
+    const line = io.isTty
+      ? [CLEAR_LINE, progressBar(job, io.columns || 80, wantsColor(io))]
+      : `${plainLine(job)}\n`;
+    if (formatOutput(line) === last) return;
+    last = formatOutput(line);
+    (io.isTty || isAside ? io.err : io.out)(line);
   };
 }

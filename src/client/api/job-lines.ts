@@ -4,7 +4,6 @@ import type { JobInfo, JobLogLine, JobLogPage } from "../../domain/index.ts";
 import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { watchJob } from "./job-watch.ts";
-import { plain } from "./plain-text.ts";
 
 export interface LogReading {
   readonly jobId: string;
@@ -35,9 +34,7 @@ export function logReader(io: CliIo, client: Client, { jobId, node, print }: Log
     for (const { node_id, reason } of page.unanswered) {
       if (silent.has(node_id)) continue;
       silent.add(node_id);
-      io.err(
-        `warning: ${node_id} holds a part of this log and does not respond: ${plain(reason)}\n`,
-      );
+      io.err(`warning: ${node_id} holds a part of this log and does not respond: ${reason}\n`);
     }
   };
 }

@@ -14,7 +14,7 @@ import {
 import type { JobInfo, JobLogLine } from "../../domain/index.ts";
 import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
-import { plain } from "./plain-text.ts";
+import { plain, type Output } from "./plain-text.ts";
 
 export interface WatchHandlers {
   onJob(job: JobInfo): void;
@@ -151,22 +151,19 @@ export const distribution = (job: JobInfo): string =>
 export const phaseText = ({ phase }: JobInfo): string =>
   `[${phaseOrdinal(phase) || "?"}/${IMAGE_JOB_PHASES.length}] ${phase}`;
 
-/** Returns to the start of a terminal's line, and empties the line. */
-export const CLEAR_LINE = "\r\u001b[2K";
-
 const BAR = 24;
 
 /**
  * One line of at most `columns` characters, to be drawn in place.
  * @param label replaces the job's phase and note
  */
-export function progressBar(job: JobInfo, columns: number, color: boolean, label?: string): string {
+export function progressBar(job: JobInfo, columns: number, color: boolean, label?: string): Output {
   const done = Math.round((Math.min(100, Math.max(0, reachedPercent(job))) / 100) * BAR);
   const filled = "█".repeat(done);
-  const bar = color ? `\u001b[36m${filled}\u001b[0m` : filled;
+  const bar = color ? [{ control: "\u001b[36m" }, filled, { control: "\u001b[0m" }] : filled;
   const percent = `${Math.floor(reachedPercent(job))}%`.padStart(4);
   const head = phaseText(job);
   const width = Math.max(0, columns - BAR - 6 - 1);
   const text = plain(label ?? (job.note === "" ? head : `${head} ${job.note}`)).slice(0, width);
-  return `${bar}${"░".repeat(BAR - done)} ${percent} ${text}`;
+  return [bar, `${"░".repeat(BAR - done)} ${percent} ${text}`];
 }

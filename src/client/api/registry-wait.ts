@@ -2,9 +2,8 @@
 import { describeRegistryWait, readRateLimit } from "../../domain/core.ts";
 import type { Clock, JobInfo, RegistryWait } from "../../domain/index.ts";
 import type { CliIo } from "./io.ts";
-import { CLEAR_LINE } from "./job-watch.ts";
-import { plain } from "./plain-text.ts";
 import type { CallOptions } from "./route-types.ts";
+import { CLEAR_LINE } from "./plain-text.ts";
 
 /** Least time between two notices about one registry, or with one reason. */
 const NOTICE_MS = 60_000;
@@ -57,10 +56,10 @@ export function createWaitNotice(
     const atMs = clock.monotonic();
     if (last && (last.text === text || atMs - last.atMs < NOTICE_MS)) return;
     said.set(subject, { atMs, text });
-    say(plain(text));
+    say(text);
   };
 }
 
 /** Prints such notices to standard error. */
 export const createWaitPrinter = (io: CliIo): ((wait: Wait) => void) =>
-  createWaitNotice(io.clock, (text) => io.err(`${io.isTty ? CLEAR_LINE : ""}${text}\n`));
+  createWaitNotice(io.clock, (text) => io.err([io.isTty ? CLEAR_LINE : "", `${text}\n`]));

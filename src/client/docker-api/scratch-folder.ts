@@ -3,7 +3,6 @@ import { chmod, mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { errorText } from "../../domain/index.ts";
-import { plain } from "../api/plain-text.ts";
 import type { Engine } from "./engine.ts";
 
 /** Follows no links. Paths are bytes, because names need not be UTF-8. */
@@ -26,7 +25,6 @@ export async function withScratchFolder(
   work: (dir: string) => Promise<void>,
 ): Promise<void> {
   const dir = await mkdtemp(join(tmpdir(), "templatecenter-docker-"));
-  const warn = (error: unknown) =>
-    io.err(`warning: ${plain(`cannot remove ${dir}: ${errorText(error)}`)}\n`);
+  const warn = (error: unknown) => io.err(`warning: cannot remove ${dir}: ${errorText(error)}\n`);
   await work(dir).finally(() => removeFolder(dir).catch(warn));
 }

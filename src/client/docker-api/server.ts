@@ -4,7 +4,6 @@ import { lstat, rm } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
 import { connect } from "node:net";
 import { AppError } from "../../domain/index.ts";
-import { plain } from "../api/plain-text.ts";
 import { archiveRoutes } from "./routes/archive-routes.ts";
 import { buildRoutes } from "./routes/build-routes.ts";
 import { createBuildKitRoutes } from "./buildkit/routes.ts";
@@ -71,7 +70,7 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
     } catch (error) {
       const { status, message } = toDockerError(error);
       if (call.hasResponded) {
-        if (!call.signal.aborted) engine.io.err(`warning: ${plain(`${line}: ${message}`)}\n`);
+        if (!call.signal.aborted) engine.io.err(`warning: ${line}: ${message}\n`);
         return call.cutOff();
       }
       call.send(status, { message });

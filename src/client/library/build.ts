@@ -12,6 +12,7 @@ import { planDockerfileBuild } from "../sandboxes/dockerfile-build.ts";
 import { SILENT_IO, onAbort, preferAbortReason } from "./connection.ts";
 import { requireTemplateId } from "./template.ts";
 import type { BuildOptions } from "./types.ts";
+import { type Output, formatOutput } from "../api/plain-text.ts";
 
 type Settings = Omit<BuildOptions, "signal" | "onLog">;
 
@@ -71,9 +72,10 @@ export async function buildTemplate(
   signal?.throwIfAborted();
   const stop = new AbortController();
   const stopListening = onAbort(signal, () => stop.abort(signal?.reason));
-  const err = (text: string): void => {
+  const err = (output: Output): void => {
     try {
-      onLog?.(text.trimEnd());
+      // A program gets the lines of the log exactly.
+      onLog?.((typeof output === "string" ? output : formatOutput(output)).trimEnd());
     } catch (error) {
       stop.abort(error);
     }

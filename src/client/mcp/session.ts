@@ -37,6 +37,7 @@ import { assertMayName, assertMayStart } from "./start-source.ts";
 import { SandboxTimeouts } from "./timeouts.ts";
 import type { ToolCall } from "./tool-call.ts";
 import { Workspace } from "./workspace.ts";
+import { createPrinter } from "../api/plain-text.ts";
 
 const IMAGE_LABEL = "templatecenter.mcp.image";
 /** Keeps the labels short enough for the inventory. */
@@ -284,7 +285,11 @@ export class McpSession {
     // The policy would advise `--secret` for a name that no secret can have.
     assertNoProblems(egressSchema.safeParse({ secrets }).error?.issues.map(toFieldProblem) ?? []);
     const size = { cpus: wanted.cpus?.toString(), memory: wanted.memory };
-    const io = { ...this.#io, isTty: false, err: (line: string) => call.report(line.trim()) };
+    const io = {
+      ...this.#io,
+      isTty: false,
+      err: createPrinter((line) => call.report(line.trim())),
+    };
     const isUsersChoice = this.#offer.named.includes(image);
     if (!isUsersChoice) assertMayName(image);
     const target = await findRunTarget({ ...io, interrupted: call.signal }, this.#client, image, {

@@ -8,7 +8,6 @@ import { errorText } from "../../domain/index.ts";
 import { createMessageSplitter } from "../../system/frame-splitter.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../api/plain-text.ts";
 import { type Destination, openTunnel } from "./port-tunnel.ts";
 
 /** A message begins with its whole length and its flow, each 4 bytes, little-endian. */
@@ -90,7 +89,7 @@ export function forwardDatagrams(io: CliIo, client: Client, to: Destination, soc
     } catch (error) {
       if (ended.signal.aborted) return;
       failedAt = clock.monotonic();
-      const warning = `warning: datagrams to port ${to.port}: ${plain(errorText(error))}\n`;
+      const warning = `warning: datagrams to port ${to.port}: ${errorText(error)}\n`;
       if (warning !== lastWarning) io.err(warning);
       lastWarning = warning;
     } finally {

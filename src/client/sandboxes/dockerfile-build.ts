@@ -22,7 +22,6 @@ import {
   OWN_ARCHITECTURE,
   fetchArchitectures,
 } from "../api/node-architectures.ts";
-import { plain } from "../api/plain-text.ts";
 import { awaitRegistry, createWaitPrinter } from "../api/registry-wait.ts";
 import {
   inspectParentImages,
@@ -150,7 +149,7 @@ async function readForEach(
   const [first, ...others] = builds;
   if (first === undefined) throw [...errors.values()][0];
   for (const [architecture, error] of errors)
-    io.err(`warning: not built for ${architecture}: ${plain(errorText(error))}\n`);
+    io.err(`warning: not built for ${architecture}: ${errorText(error)}\n`);
   return [first, ...others];
 }
 
@@ -205,7 +204,7 @@ async function readBuild(
     },
   };
   // A check also works without a daemon, or before the parent image is pushed.
-  const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
+  const warn = (problem: string) => io.err(`warning: ${problem}\n`);
   const onUnknown = flags.check === true ? warn : undefined;
   const parents = await inspectParentImages(text, options, { dir, login, inspect, onUnknown });
   const written = translateDockerfile(text, { ...options, parents });
@@ -223,8 +222,8 @@ function printNotes(
 ): void {
   if (quiet === true) return;
   if (network === "host") io.err(`note: ${HOST_NETWORK_NOTE}\n`);
-  for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
-  for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
+  for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${note}\n`);
+  for (const hint of files.hints) io.err(`hint: ${hint}\n`);
 }
 
 /** As in docker, `--secret id=NAME` is only for the steps that mount the secret. */

@@ -3,7 +3,6 @@ import { AppError, errorText, isAppError } from "../../domain/core.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../api/plain-text.ts";
 import { type PortListener, listenForPort } from "./port-listener.ts";
 import type { PortMapping } from "./port-range.ts";
 
@@ -67,14 +66,12 @@ export async function publishPorts(
   };
 
   const chosen = await open(wanted);
-  io.out(chosen.map(describeMapping).join(""));
+  io.out(chosen.map(describeMapping));
   try {
     for await (const needsPorts of followSandbox(io, client, sandbox)) {
       if (!needsPorts) close();
       else if (listeners.length === 0)
-        await open(chosen).catch((error: unknown) =>
-          io.err(`warning: ${plain(errorText(error))}\n`),
-        );
+        await open(chosen).catch((error: unknown) => io.err(`warning: ${errorText(error)}\n`));
     }
   } finally {
     close();

@@ -6,7 +6,6 @@ import { pipeline } from "node:stream/promises";
 import { AppError, errorText } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../api/plain-text.ts";
 
 export interface ForwardedPort {
   /** 0 chooses a free port. */
@@ -67,7 +66,7 @@ export async function forwardSocket(io: CliIo, client: Client, to: Destination, 
     socket.destroySoon();
   } catch (error) {
     if (socket.destroyed) return;
-    io.err(`warning: connection to port ${to.port}: ${plain(errorText(error))}\n`);
+    io.err(`warning: connection to port ${to.port}: ${errorText(error)}\n`);
     // An orderly end would let the peer take a part of the data for all of it.
     socket.resetAndDestroy();
   }
@@ -110,9 +109,9 @@ export async function forwardPorts(
       });
       servers.push(server);
       lines.push(`forwarding ${await listen(server, address, local)} to port ${port}\n`);
-      server.on("error", (error) => io.err(`warning: ${plain(errorText(error))}\n`));
+      server.on("error", (error) => io.err(`warning: ${errorText(error)}\n`));
     }
-    io.out(lines.join(""));
+    io.out(lines);
     if (!io.interrupted.aborted) await once(io.interrupted, "abort");
   } finally {
     for (const server of servers) server.close();

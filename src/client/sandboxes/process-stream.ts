@@ -3,7 +3,6 @@ import { errorText } from "../../domain/core.ts";
 import type { StartProcessRequest } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../api/plain-text.ts";
 import {
   type ProcessOptions,
   type RemoteProcess,
@@ -43,7 +42,7 @@ export const toProcessFields = (io: CliIo, flags: ProcessFlags) => ({
 
 /** The terminal may be in raw mode, where a line feed does not return the cursor. */
 const warn = (io: CliIo, text: string): void =>
-  io.err(`warning: ${plain(text)}${io.isTty ? "\r" : ""}\n`);
+  io.err([`warning: ${text}`, { control: io.isTty ? "\r\n" : "\n" }]);
 
 export const toProcessOptions = (io: CliIo, signal: AbortSignal | undefined): ProcessOptions => ({
   signal,

@@ -11,7 +11,6 @@ import type { Client } from "../api/client.ts";
 import { followJob, requireReady } from "../api/job-follow.ts";
 import { absoluteReference, registryPassword, withPathHint } from "./image-source.ts";
 import { expandId } from "../api/id-prefix.ts";
-import { plain } from "../api/plain-text.ts";
 import { awaitRegistry, createWaitPrinter } from "../api/registry-wait.ts";
 import type { CliIo } from "../api/io.ts";
 import { findImageId } from "../api/image-names.ts";
@@ -72,8 +71,8 @@ export async function prepareImage(
   if (image.job_id === undefined) return image;
   const notice =
     image.is_pulled_again === true
-      ? `pulling ${plain(reference)} again, because it was dropped for space or is damaged`
-      : `converting ${plain(reference)}; later runs reuse its template`;
+      ? `pulling ${reference} again, because it was dropped for space or is damaged`
+      : `converting ${reference}; later runs reuse its template`;
   if (!quiet) io.err(`${notice}\n`);
   requireReady(await followJob(io, client, image.job_id, { quiet, isAside: true }));
   return image;

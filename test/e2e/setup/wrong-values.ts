@@ -9,6 +9,7 @@ import { runCli } from "../../../src/cli/run.ts";
 import { TestDaemon } from "../../support/daemon.ts";
 import { referenceDriver } from "../../support/exec-driver.ts";
 import { scaled } from "../../support/time-scale.ts";
+import { createPrinter } from "../../../src/client/api/plain-text.ts";
 
 export const POINTER = /(^|[\s(])\/[a-z_]+(\/[\w~]+)*:? (must|is|has|needs|cannot|may)\b|\/\d+\//;
 export const ZOD_WORDING =
@@ -35,7 +36,7 @@ export async function startSweptNode() {
     let err = "";
     const io: CliIo = {
       ...SILENT_IO,
-      err: (text) => void (err += text),
+      err: createPrinter((text) => (err += text)),
       readStdin: async () => "value",
       env: { TEMPLATECENTER_DATA_DIR: daemon.dataDir },
       interrupted: AbortSignal.timeout(scaled(20_000)),

@@ -11,6 +11,7 @@ import { AppError, errorText } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { aCluster, aJob, aTemplate } from "../../support/fake-http-service.ts";
 import { realClock } from "../../support/real-clock.ts";
+import { createPrinter } from "../../../src/client/api/plain-text.ts";
 
 let shell: CliShell;
 let dir: string;
@@ -72,7 +73,7 @@ describe("errors", () => {
       ["--server", url, "node", "list"],
       {
         out: () => undefined,
-        err: (text) => void (err += text),
+        err: createPrinter((text) => (err += text)),
         env: {},
         isTty: false,
         columns: 0,

@@ -8,6 +8,7 @@ import { listen, type Listening } from "../../../src/daemon/http/server/server.t
 import { AppError, type CreateFromImageRequest } from "../../../src/domain/index.ts";
 import { aJob, aReplica, aTemplate } from "../../support/fake-http-service.ts";
 import { httpFixture, realClock, tokenHash, type HttpFixture } from "../../support/http-app.ts";
+import { createPrinter } from "../../../src/client/api/plain-text.ts";
 
 const TPL = "tpl-000000000000000000000001";
 
@@ -41,14 +42,14 @@ interface Shell {
 async function run(line: string | readonly string[], shell: Shell = {}): Promise<Ran> {
   const ran: Ran = { code: -1, out: "", err: "" };
   const io: CliIo = {
-    out(text) {
+    out: createPrinter((text) => {
       ran.out += text;
       shell.onOut?.(ran.out + ran.err);
-    },
-    err(text) {
+    }),
+    err: createPrinter((text) => {
       ran.err += text;
       shell.onOut?.(ran.out + ran.err);
-    },
+    }),
     env: { TEMPLATECENTER_DATA_DIR: dir, ...shell.env },
     isTty: shell.isTty ?? false,
     columns: shell.isTty === true ? 80 : 0,
@@ -456,7 +457,7 @@ describe("job", () => {
   it("prints the log once, and new lines with --follow", async () => {
     fixture.service.addLog("job-1", "first");
     fixture.service.addLog("job-1", "esc \u001b[31mred");
-    expect((await run("job log job-1")).out).toMatch(/info {2}first\n.*esc \[31mred\n$/);
+    expect((await run("job log job-1")).out).toMatch(/info {2}first\n.*esc \\u001b\[31mred\n$/);
     const onOut = (all: string) => {
       if (all.includes("red")) {
         void expect

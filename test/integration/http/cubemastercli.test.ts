@@ -12,6 +12,7 @@ import type { CliIo } from "../../../src/client/api/io.ts";
 import { AppError } from "../../../src/domain/index.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { aJob, aReplica, aTemplate, SHA } from "../../support/fake-http-service.ts";
+import { createPrinter } from "../../../src/client/api/plain-text.ts";
 
 const TPL = "tpl-000000000000000000000001";
 const HEX = SHA.slice("sha256:".length);
@@ -525,8 +526,8 @@ test("errors of every kind end with 1, and unknown commands with 3", async () =>
 test("a pipe gets the lines that standard error has, where there is neither table nor JSON", () => {
   const said = { out: "", err: "" };
   const io = {
-    out: (text: string) => void (said.out += text),
-    err: (text: string) => void (said.err += text),
+    out: createPrinter((text) => (said.out += text)),
+    err: createPrinter((text) => (said.err += text)),
     clock: { now: () => new Date(2026, 4, 14, 20, 53, 8).getTime() },
     isOutputApart: true,
   } as unknown as CliIo;

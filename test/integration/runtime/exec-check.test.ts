@@ -12,6 +12,7 @@ import { CAPABILITIES } from "../../../src/runtime/exec/contract.ts";
 import { faultyDriver, referenceDriver } from "../../support/exec-driver.ts";
 import { FAULTS } from "../../support/exec-faulty.mjs";
 import { checkFolder, expectNoticed, faults, results } from "./exec-rules.ts";
+import { createPrinter } from "../../../src/client/api/plain-text.ts";
 
 const work = checkFolder();
 
@@ -37,8 +38,8 @@ describe("the command", () => {
   async function cli(...args: string[]) {
     const said = { out: "", err: "" };
     const io = {
-      out: (text: string) => void (said.out += text),
-      err: (text: string) => void (said.err += text),
+      out: createPrinter((text) => (said.out += text)),
+      err: createPrinter((text) => (said.err += text)),
       env: {},
       isTty: false,
       columns: 0,

@@ -5,11 +5,12 @@ import { registerLocal } from "../../../src/cli/host/local.ts";
 import type { CliIo } from "../../../src/client/api/io.ts";
 import { runCli } from "../../../src/cli/run.ts";
 import { fakeClock, steadyRandom } from "../../support/source-ports.ts";
+import { createPrinter } from "../../../src/client/api/plain-text.ts";
 
 async function run(...argv: string[]) {
   const programs: Command[] = [];
   let text = "";
-  const write = (part: string) => void (text += part);
+  const write = createPrinter((part) => (text += part));
   const io = { out: write, err: write, env: {}, columns: 0 } as unknown as CliIo;
   const ports = { clock: fakeClock(), random: steadyRandom, version: "1" };
   const code = await runCli(argv, io, {

@@ -18,7 +18,6 @@ import {
 } from "../../../domain/index.ts";
 import type { Client } from "../../api/client.ts";
 import type { CliIo } from "../../api/io.ts";
-import { plain } from "../../api/plain-text.ts";
 import { isEndOfRun, toStateKey } from "./container-changes.ts";
 import { type Container, Containers, OWNER } from "./containers.ts";
 import type { EngineEvents } from "./engine-events.ts";
@@ -280,7 +279,7 @@ export class ContainerWatch {
     void this.#follow();
   }
 
-  #warn = (error: unknown): void => this.#deps.io.err(`warning: ${plain(errorText(error))}\n`);
+  #warn = (error: unknown): void => this.#deps.io.err(`warning: ${errorText(error)}\n`);
 
   async #follow(): Promise<void> {
     const { io, client, containers } = this.#deps;

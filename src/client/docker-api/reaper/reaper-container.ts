@@ -7,7 +7,6 @@ import {
   describeHostConfig,
 } from "../containers/description-defaults.ts";
 import { parseDurationMs } from "../../../domain/index.ts";
-import { plain } from "../../api/plain-text.ts";
 import type { ContainerConfig } from "../options/container-config.ts";
 import type { Engine } from "../engine.ts";
 import { DockerError } from "../protocol/errors.ts";
@@ -49,7 +48,7 @@ export class ReaperContainer {
     this.reaper = new Reaper({
       clock: io.clock,
       list: () => listRemovables(engine),
-      warn: (text) => io.err(`warning: ${plain(`${this.name}: ${text}`)}\n`),
+      warn: (text) => io.err(`warning: ${this.name}: ${text}\n`),
       sessionId: /^(?:reaper_|testcontainers-ryuk-)(.+)$/.exec(name)?.[1],
       timeouts: {
         connectionMs: readTimeout("RYUK_CONNECTION_TIMEOUT", "60s"),

@@ -11,6 +11,7 @@ import { Scheduler } from "../../../../../../src/daemon/http/server/overload/sch
 import { AppError, OVERLOADED } from "../../../../../../src/domain/index.ts";
 import { fakeClock } from "../../../../../support/source-ports.ts";
 import { steppedClock } from "../../../../../support/stepped-clock.ts";
+import { createPrinter } from "../../../../../../src/client/api/plain-text.ts";
 
 function host(costMs: number) {
   const clock = steppedClock();
@@ -151,7 +152,7 @@ describe("a command", () => {
   it("waits as long as Retry-After says, warns once, and gives up after 30 s", async () => {
     const clock = fakeClock();
     const lines: string[] = [];
-    const wait = createOverloadRetry({ clock, err: (line) => lines.push(line) });
+    const wait = createOverloadRetry({ clock, err: createPrinter((line) => lines.push(line)) });
     await wait(rejection, undefined);
     await wait({ ...rejection, retryAfter: "soon" }, undefined);
     await expect(wait({ ...rejection, waitedMs: 28_000 }, undefined)).rejects.toBe(error);
