@@ -157,6 +157,13 @@ export async function bundle(entries, folder) {
   return [...new Set(packages.filter((path) => path !== undefined))].sort();
 }
 
+/**
+ * Without `--`, Node.js takes our `--env-file` for its own: it reads that file without a limit, and
+ * obeys its NODE_OPTIONS. The second line is a command for sh, and a string with a comment for
+ * Node.js. `env -S` would do the same, but busybox lacks it.
+ */
+const LAUNCHER = '#!/usr/bin/env sh\n":" //; exec node -- "$0" "$@"';
+
 /** Each file that has a code cache has the hash of its content in its name, so none is outdated. */
 async function bundleMain(folder) {
   const output = await bundleEntry(MAIN, "chunks/main-[hash].js", folder);
@@ -167,13 +174,17 @@ async function bundleMain(folder) {
     // A Node.js that is too old must parse the whole file to reach the check.
     transform: { define: { MAIN_CHUNK }, target: "es2019" },
     intro: `(${checkNodeVersion})();`,
+    postBanner: LAUNCHER,
   });
   return [...output, ...loader];
 }
 
-/** @param {{ transform?: object, intro?: string }} [options] `intro` runs before the imports */
+/**
+ * @param {{ transform?: object, intro?: string, postBanner?: string }} [options] `intro` runs before
+ * the imports, and `postBanner` begins the file
+ */
 async function bundleEntry(path, entryFileNames, folder, options = {}) {
-  const { transform, intro } = options;
+  const { transform, intro, postBanner } = options;
   const build = await rolldown({
     ...COMPILER,
     input: `src/${path}`,
@@ -191,6 +202,7 @@ async function bundleEntry(path, entryFileNames, folder, options = {}) {
       format: "cjs",
       strict: true,
       intro,
+      postBanner,
       dynamicImportInCjs: false,
       // What an entry imports at its start is in one file, also if other files need parts of it.
       codeSplitting: { groups: [{ name: "start", tags: ["$initial"] }] },

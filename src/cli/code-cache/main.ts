@@ -1,4 +1,3 @@
-#!/usr/bin/env node
 /** Becomes dist/daemon/main.js: loads the compiled `cli/main.ts` with V8's code cache. */
 import { join } from "node:path";
 import { createLoader } from "./loader.ts";
