@@ -7,6 +7,7 @@ import { apiTypes, interactiveRoutes } from "./docs/api-types.mjs";
 import { commandsPage } from "./docs/commands.mjs";
 import { formatJson } from "./docs/format-json.mjs";
 import { differencesPage } from "./docs/docker-differences.mjs";
+import { limitsPage } from "./docs/limits.mjs";
 import { load } from "./docs/page.mjs";
 import { alertsPage, apiPage, configurationPage, errorsPage, statesPage } from "./docs/tables.mjs";
 
@@ -39,6 +40,7 @@ const files = {
   "docs/reference/configuration.md": configurationPage(exampleConfig()),
   "docs/reference/docker-differences.md": await differencesPage(),
   "docs/reference/errors.md": errorsPage(domain.ERRORS),
+  "docs/reference/limits.md": limitsPage(domain),
   "docs/reference/metrics.md": metrics.metricsPage(metricsRegistry()),
   "docs/reference/states.md": statesPage(domain),
 };

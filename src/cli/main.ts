@@ -2,9 +2,8 @@
 import { once, setMaxListeners } from "node:events";
 import { fstatSync, readFileSync } from "node:fs";
 import { basename } from "node:path";
-import { buffer } from "node:stream/consumers";
 import { isatty } from "node:tty";
-import { decodeText, findConcurrency } from "../domain/core.ts";
+import { findConcurrency } from "../domain/core.ts";
 import { usableCores } from "../system/processes/own-limits.ts";
 import { CUBE_NAME } from "./cubemastercli/arguments.ts";
 import type { CliIo } from "../client/api/io.ts";
@@ -15,6 +14,7 @@ import { runCli } from "./run.ts";
 import { createPrinter } from "../client/api/plain-text.ts";
 import { realClock } from "../system/clock.ts";
 import { realRandom } from "../system/random.ts";
+import { readText } from "../system/text-file.ts";
 
 // A shared emitter may have a listener for each request under way.
 setMaxListeners(1_000);
@@ -75,7 +75,7 @@ const io: CliIo = {
     return process.stdout.isTTY;
   },
   columns: process.stderr.isTTY ? process.stderr.columns : 0,
-  readStdin: async () => decodeText(await buffer(process.stdin), "standard input"),
+  readStdin: (maxBytes) => readText(process.stdin, "standard input", maxBytes),
   stdin: () => process.stdin,
   write: async (bytes, to) => {
     const stream = to === undefined ? process.stdout : process.stderr;

@@ -25,6 +25,7 @@ export * from "./base/ids.ts";
 export * from "./build/ignore-patterns.ts";
 export * from "./records/job.ts";
 export * from "./base/host-limits.ts";
+export * from "./base/input-limits.ts";
 export * from "./base/keyed-lock.ts";
 export * from "./base/limits.ts";
 export * from "./base/request-rules.ts";

@@ -36,6 +36,7 @@ export * from "./base/host-limits.ts";
 export * from "./base/host-support.ts";
 export * from "./base/keyed-lock.ts";
 export * from "./base/labels.ts";
+export * from "./base/input-limits.ts";
 export * from "./base/limits.ts";
 export * from "./base/list-order.ts";
 export * from "./base/file-errors.ts";

@@ -1,6 +1,12 @@
 /** Reads files that people write: in any marked encoding, with errors that say what to do. */
-import { readFile } from "node:fs/promises";
-import { AppError, decodeText, type ErrorCode } from "../domain/core.ts";
+import { createReadStream } from "node:fs";
+import {
+  AppError,
+  decodeText,
+  type ErrorCode,
+  INPUT_LIMITS,
+  tooLargeText,
+} from "../domain/core.ts";
 
 const REASONS: Readonly<Record<string, string>> = {
   ENOENT: "does not exist",
@@ -11,6 +17,24 @@ const REASONS: Readonly<Record<string, string>> = {
 };
 
 /**
+ * Reads a source whole. Stops at the limit, because a device or a pipe may never end.
+ * @returns undefined if the source has more bytes
+ */
+export async function readUpTo(
+  source: AsyncIterable<Uint8Array>,
+  maxBytes: number,
+): Promise<Buffer | undefined> {
+  const parts: Uint8Array[] = [];
+  let size = 0;
+  for await (const part of source) {
+    size += part.length;
+    if (size > maxBytes) return undefined;
+    parts.push(part);
+  }
+  return Buffer.concat(parts);
+}
+
+/**
  * @param name names the file in the error, before its path, such as `the token file`
  * @throws AppError with `code`
  */
@@ -18,13 +42,14 @@ export async function readBytes(
   path: string,
   name: string,
   code: ErrorCode = "invalid_request",
+  maxBytes: number = INPUT_LIMITS.fileBytes,
 ): Promise<Buffer> {
-  try {
-    return await readFile(path);
-  } catch (cause) {
+  const bytes = await readUpTo(createReadStream(path), maxBytes).catch((cause: unknown) => {
     const errno = cause instanceof Error && "code" in cause ? String(cause.code) : "";
     throw new AppError(code, `${name} ${path} ${REASONS[errno] ?? "cannot be read"}`, { cause });
-  }
+  });
+  if (bytes === undefined) throw new AppError(code, tooLargeText(`${name} ${path}`, maxBytes));
+  return bytes;
 }
 
 /** Reads a file as text. @throws AppError with `code`, also for an encoding that is not marked */
@@ -32,4 +57,17 @@ export const readTextFile = async (
   path: string,
   name: string,
   code: ErrorCode = "invalid_request",
-): Promise<string> => decodeText(await readBytes(path, name, code), `${name} ${path}`, code);
+  maxBytes?: number,
+): Promise<string> =>
+  decodeText(await readBytes(path, name, code, maxBytes), `${name} ${path}`, code);
+
+/** Reads a stream as text. @throws AppError invalid_request */
+export async function readText(
+  source: AsyncIterable<Uint8Array>,
+  subject: string,
+  maxBytes: number = INPUT_LIMITS.fileBytes,
+): Promise<string> {
+  const bytes = await readUpTo(source, maxBytes);
+  if (bytes === undefined) throw new AppError("invalid_request", tooLargeText(subject, maxBytes));
+  return decodeText(bytes, subject);
+}

@@ -1,6 +1,6 @@
 /** Shared by the commands on templates: the template's id, waiting for the job, lists in pages. */
 import type { Command } from "commander";
-import { AppError, isTooDeep, JSON_LEVELS } from "../../domain/core.ts";
+import { AppError, isTooDeep, TOO_DEEP_DETAIL } from "../../domain/core.ts";
 import type { JobInfo } from "../../domain/index.ts";
 import { readTextFile } from "../../system/text-file.ts";
 import type { Client } from "../../client/api/client.ts";
@@ -87,7 +87,7 @@ export async function readRequest(io: CliIo, file: string): Promise<Record<strin
   const refuse = (detail: string, cause?: unknown) =>
     new AppError("invalid_request", `${name} ${detail}`, cause === undefined ? {} : { cause });
   const text = file === "-" ? await io.readStdin() : await readTextFile(file, "the request file");
-  if (isTooDeep(text)) throw refuse(`has more than ${JSON_LEVELS} levels of objects and arrays`);
+  if (isTooDeep(text)) throw refuse(TOO_DEEP_DETAIL);
   let value: unknown;
   try {
     value = JSON.parse(text);

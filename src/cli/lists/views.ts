@@ -26,6 +26,7 @@ import { listAll } from "../../client/api/pages.ts";
 import { portsText, usedText, usersText } from "./cells.ts";
 import type { ListView } from "./print.ts";
 import { parseReferencePattern } from "../../formats/oci/reference-pattern.ts";
+import { NamePatterns } from "../../client/api/name-patterns.ts";
 
 export { printList } from "./print.ts";
 
@@ -50,16 +51,11 @@ export function isImage(info: string, typed: string): boolean {
   return [typed, `${typed}:latest`].map(shortenImage).includes(shortenImage(info));
 }
 
+const namePatterns = new NamePatterns();
+
 /** As in docker, the filter is a regular expression, in which a name may begin with a slash. */
-function hasName(name: string | undefined, typed: string): boolean {
-  try {
-    return name !== undefined && new RegExp(typed.replace(/^(\^?)\/\??(?=.)/, "$1")).test(name);
-  } catch (cause) {
-    throw new AppError("invalid_request", `--filter name=${typed} is not a regular expression`, {
-      cause,
-    });
-  }
-}
+const hasName = (name: string | undefined, typed: string): boolean =>
+  name !== undefined && namePatterns.test(typed.replace(/^(\^?)\/\??(?=.)/, "$1"), name);
 
 function sandboxState(sandbox: SandboxInfo): string {
   if (sandbox.unreachable === true) return "UNREACHABLE";

@@ -151,7 +151,7 @@ async function send(copy: Copy, source: string, to: SandboxPath): Promise<void> 
   });
   const existing = await findFileInfo(client, to);
   const isInto = existing?.type === "folder" && !meansContent(source);
-  const inside = { ...to, path: `${to.path.replace(/\/+$/, "")}/${basename(local)}` };
+  const inside = { ...to, path: `${to.path.replace(/(?<!\/)\/+$/, "")}/${basename(local)}` };
   if (!found.isDirectory()) {
     if (!isInto && /\/\.?$/.test(to.path)) throw notAFolder(to.path);
     await sendFile(copy, { local, found }, { ...(isInto ? inside : to), isTyped: !isInto });

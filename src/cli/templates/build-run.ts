@@ -21,6 +21,7 @@ import { json } from "../kit/table.ts";
 import { newKey } from "../kit/template-args.ts";
 import { sendUploads, cancelBuild } from "../../client/dockerfile/build-calls.ts";
 import { setFieldSources } from "../kit/field-sources.ts";
+import { findLine } from "../../client/dockerfile/field-lines.ts";
 
 export interface BuildFlags extends BuildSettings, StorageFlags {
   readonly cpu: number;
@@ -46,7 +47,7 @@ export async function runBuild(
   );
   const { files, uploads } = planned;
   const body = { ...planned.body, labels: await readLabels(flags), ...readStorageFlags(flags) };
-  const { checkRequest, findLine } = await import("./build-check.ts");
+  const { checkRequest } = await import("./build-check.ts");
   setFieldSources(io, { nameSource: (path) => findLine(path, body) });
   checkRequest(body);
   if (flags.check === true) {

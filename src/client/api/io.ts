@@ -36,8 +36,8 @@ export interface CliIo {
   readonly isOutputTty?: boolean;
   /** Columns of the terminal; 0 without one. */
   readonly columns: number;
-  /** Reads all of standard input, for `--registry-password-stdin`. */
-  readStdin(): Promise<string>;
+  /** Reads all of standard input, for `--registry-password-stdin`, up to a limit. */
+  readStdin(maxBytes?: number): Promise<string>;
   /** Standard input as a stream, for `import -`. */
   stdin(): AsyncIterable<Uint8Array>;
   /** Writes exact bytes to standard output or error. Resolves when the stream accepts more. */

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { lstat, rm } from "node:fs/promises";
 import { createServer, type Server } from "node:http";
 import { connect } from "node:net";
-import { AppError } from "../../domain/index.ts";
+import { AppError, INPUT_LIMITS, tooLargeText } from "../../domain/index.ts";
 import { archiveRoutes } from "./routes/archive-routes.ts";
 import { buildRoutes } from "./routes/build-routes.ts";
 import { createBuildKitRoutes } from "./buildkit/routes.ts";
@@ -30,6 +30,7 @@ import { reportRoutes } from "./routes/report-routes.ts";
 import { ServedFolders } from "./containers/served-folders.ts";
 import { Signatures } from "./containers/signatures.ts";
 import { volumeRoutes } from "./routes/volume-routes.ts";
+import { explainHeaderLimit } from "../../system/header-limit.ts";
 
 function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
   const table = {
@@ -126,10 +127,13 @@ export async function serveEngine(
     watch,
     waiting: new Map(),
   });
+  const maxHeaderSize = INPUT_LIMITS.dockerHeaderBytes;
   const server = createServer(
-    { requestTimeout: 0, keepAliveTimeout: 0, maxHeaderSize: 1_048_576 },
+    { requestTimeout: 0, keepAliveTimeout: 0, maxHeaderSize },
     (request, response) => void handle(new Exchange(request, response)),
   );
+  const message = tooLargeText("the request's URL with its headers", maxHeaderSize);
+  explainHeaderLimit(server, JSON.stringify({ message }));
   server.on("upgrade", (request, socket, head) => {
     if (head.length > 0) socket.unshift(head);
     void handle(new Exchange(request, socket));

@@ -9,7 +9,6 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import {
   AppError,
-  errorText,
   findSources,
   fromByteString,
   IgnorePatterns,
@@ -21,7 +20,7 @@ import {
   type SourceMatch,
   type SourceTree,
 } from "../../domain/core.ts";
-import { readTextFile } from "../../system/text-file.ts";
+import { readIgnoreFile } from "./build-files.ts";
 
 export interface ContextFile {
   readonly kind: "file" | "directory" | "symlink";
@@ -53,13 +52,8 @@ const ENTRIES_PER_TURN = 2_000;
 async function readIgnored(dir: string, dockerfile: string | undefined): Promise<IgnorePatterns> {
   const own = dockerfile === undefined ? [] : [`${dockerfile}.dockerignore`];
   for (const file of [...own, join(dir, ".dockerignore")]) {
-    if (lstatSync(file, { throwIfNoEntry: false }) === undefined) continue;
-    const text = await readTextFile(file, "the file");
-    try {
-      return new IgnorePatterns(text.split(/\r\n?|\n/));
-    } catch (error) {
-      throw new AppError("invalid_request", `${file}: ${errorText(error)}`, { cause: error });
-    }
+    if (lstatSync(file, { throwIfNoEntry: false }) !== undefined)
+      return (await readIgnoreFile(file)).patterns;
   }
   return new IgnorePatterns([]);
 }

@@ -1,7 +1,7 @@
 /** Options of instructions, such as `--chown=app`. */
 import { nearest } from "../../domain/core.ts";
 import type { Instruction } from "./instructions.ts";
-import type { Findings } from "./plan.ts";
+import type { Findings } from "./findings.ts";
 
 /**
  * Returns the values by name. Options without a value are "true".

@@ -5,10 +5,13 @@ import {
   PROBE_DEFAULTS,
   durationProblem,
   parseDurationMs,
+  LIMITS,
+  excerpt,
 } from "../../domain/core.ts";
 import type { Instruction } from "./instructions.ts";
 import { readPairs, parseExecForm, splitWords, type Escape } from "./words.ts";
-import type { BuildPlan, Findings } from "./plan.ts";
+import type { Findings } from "./findings.ts";
+import type { BuildPlan } from "./plan.ts";
 import type { Scope } from "./scope.ts";
 
 /** Limits the stored secrets that a Dockerfile gets. */
@@ -73,24 +76,40 @@ export function expose(
         `EXPOSE ${text} has no effect: publish it with run -p ${text}`,
       );
       const ports = new Set(scope.image.extras.exposed_udp_ports);
+      findings.spend(line, ports.size + to - from);
       for (let port = from; port <= to; port++) ports.add(port);
       scope.image.extras.exposed_udp_ports = [...ports];
     } else if (protocol.toLowerCase() !== "tcp") {
       findings.note(line, `EXPOSE ${text} has no effect: ports of sandboxes are TCP or UDP`);
     } else {
+      findings.spend(line, to - from);
       for (let port = from; port <= to; port++) scope.image.ports.add(port);
     }
   }
 }
 
-export function label(
-  instruction: Instruction,
-  { scope, findings, escape }: InstructionContext,
+export function setLabel(
+  line: number,
+  name: string,
+  value: string,
+  { scope, findings }: InstructionContext,
 ): void {
-  const { line, rest } = instruction;
+  const { labels } = scope.image;
+  const refuse = (subject: string, { length }: string, max: number) =>
+    findings.refuse(line, `${subject} has ${length} characters, and the limit is ${max}`);
+  if (name.length > LIMITS.labelNameCharacters)
+    refuse(`the name of the label ${excerpt(name)}`, name, LIMITS.labelNameCharacters);
+  else if (value.length > LIMITS.labelValueCharacters)
+    refuse(`the label ${name}`, value, LIMITS.labelValueCharacters);
+  else if (labels.set(name, value).size > LIMITS.labels)
+    findings.stop(line, `the label ${name} is beyond the limit of ${LIMITS.labels} labels`);
+}
+
+export function label({ line, rest }: Instruction, context: InstructionContext): void {
+  const { scope, findings, escape } = context;
   try {
     for (const [name, value] of readPairs(rest, escape)) {
-      scope.image.labels.set(scope.value(line, name), scope.value(line, value));
+      setLabel(line, scope.value(line, name), scope.value(line, value), context);
     }
   } catch (error) {
     findings.refuse(line, `LABEL ${(error as Error).message}`);

@@ -1,12 +1,12 @@
 /** Reads a Dockerfile and its context, and makes the stages of the request and the uploads. */
-import { errorText } from "../../domain/core.ts";
+import { errorText, AppError, LIMITS, tooLargeText } from "../../domain/core.ts";
 import type { BuildStage, BuildStep } from "../../domain/index.ts";
 import type { Upload } from "./archive.ts";
 import { absoluteImage } from "./parent-images.ts";
 import { ContextFiles } from "./context-files.ts";
 import { packCopy } from "./pack.ts";
-import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
-import { throwProblems } from "./translate.ts";
+import { Findings } from "./findings.ts";
+import type { BuildPlan, PlannedStage } from "./plan.ts";
 
 export interface PreparedBuild {
   readonly stages: BuildStage[];
@@ -58,6 +58,8 @@ export async function prepareBuild(
         }
       }
       steps.push(...made);
+      // The translation has not counted the steps that it adds itself, nor those of archives.
+      findings.checkStepCount(Number(step.at?.split(":").at(-1)), steps.length);
       own.push(...made.map(() => planned[at] ?? ""));
     }
     labels.push(own);
@@ -65,8 +67,16 @@ export async function prepareBuild(
   };
   const stages: BuildStage[] = [];
   for (const stage of plan.stages) stages.push(await pack(stage));
-  throwProblems(findings);
+  findings.throwProblems();
+  assertRequestSize(file, { stages, image_changes: plan.image_changes });
   return { stages, labels, uploads, notes: findings.notes, hints: sizeHints(sizes) };
+}
+
+/** The daemon would refuse the request without a word about the Dockerfile. */
+function assertRequestSize(file: string, request: object): void {
+  if (Buffer.byteLength(JSON.stringify(request)) <= LIMITS.requestBodyBytes) return;
+  const subject = `${file}: the request with its steps, labels and ports`;
+  throw new AppError("invalid_request", tooLargeText(subject, LIMITS.requestBodyBytes));
 }
 
 function sizeHints(sizes: ReadonlyMap<string, number>): string[] {

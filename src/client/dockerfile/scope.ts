@@ -1,7 +1,13 @@
 /** The variables and settings of one stage. */
-import { DEFAULT_VARIABLES, errorText, expandVariables } from "../../domain/core.ts";
+import {
+  DEFAULT_VARIABLES,
+  errorText,
+  expandVariables,
+  type VariableLookup,
+  variablesProblem,
+} from "../../domain/core.ts";
 import type { BuildTemplateRequest, ImageInspection } from "../../domain/index.ts";
-import type { Findings } from "./plan.ts";
+import type { Findings } from "./findings.ts";
 import { withoutQuotes, type Escape } from "./words.ts";
 
 export type ParentImage = Pick<ImageInspection, "env" | "shell" | "on_build">;
@@ -57,7 +63,7 @@ export class Scope {
     try {
       const text = withoutQuotes(word, this.#escape);
       // The daemon would find the same mistakes, but only after the steps before.
-      expandVariables(text, (name) => this.lookup(name) ?? " ");
+      this.#expand(line, text, (name) => this.lookup(name) ?? " ");
       return text;
     } catch (error) {
       this.#findings.refuse(line, errorText(error));
@@ -74,13 +80,12 @@ export class Scope {
   expand(line: number, text: string): string {
     const unknown = new Set<string>();
     try {
-      const value = expandVariables(text, (name) => {
+      const value = this.#expand(line, text, (name) => {
         const known = this.lookup(name);
         if (known === undefined) unknown.add(name);
         return known;
       });
-      for (const name of text === value ? [] : unknown) {
-        if (/[-+?]/.test(text)) continue;
+      for (const name of text === value || /[-+?]/.test(text) ? [] : unknown) {
         this.#findings.note(line, `${name} has no value here and counts as blank`);
       }
       return value;
@@ -93,11 +98,24 @@ export class Scope {
   /** Like `expand`, without notes. */
   silently(line: number, text: string): string {
     try {
-      return expandVariables(text, (name) => this.lookup(name));
+      return this.#expand(line, text, (name) => this.lookup(name));
     } catch (error) {
       this.#findings.refuse(line, errorText(error));
       return "";
     }
+  }
+
+  #expand(line: number, text: string, lookup: VariableLookup): string {
+    return expandVariables(text, lookup, (steps) => this.#findings.spend(line, steps));
+  }
+
+  /** @throws AppError invalid_request beyond the limits of variables */
+  define(kind: "env" | "args", line: number, added: readonly (readonly [string, string])[]): void {
+    const all = this[kind];
+    for (const [name, value] of added) all.set(name, value);
+    this.#findings.spend(line, all.size);
+    const problem = variablesProblem(all, added);
+    if (problem !== undefined) this.#findings.stop(line, problem);
   }
 
   lookup(name: string): string | undefined {

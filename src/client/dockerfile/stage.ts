@@ -7,6 +7,7 @@ import {
   label,
   setCommand,
   type InstructionContext,
+  setLabel,
 } from "./image-settings.ts";
 import type { Instruction } from "./instructions.ts";
 import { readPairs, parseExecForm, splitWords } from "./words.ts";
@@ -52,7 +53,7 @@ function environment(instruction: Instruction, deps: StageDeps): PlannedStep[] {
     ]);
     // Every value sees the variables as they were before this instruction.
     const values = pairs.map(([name, text]) => [name, scope.silently(line, text)] as const);
-    for (const [name, value] of values) scope.env.set(name, value);
+    scope.define("env", line, values);
     return [{ type: "env", at: findings.location(line), values: pairs }];
   } catch (error) {
     findings.refuse(line, `ENV ${(error as Error).message}`);
@@ -68,7 +69,7 @@ function argument(instruction: Instruction, deps: StageDeps): PlannedStep[] {
     const known = values.given(name) ?? (text === undefined ? values.global(name) : undefined);
     const value = known === undefined ? text : withoutVariables(known);
     if (value === undefined) continue;
-    scope.args.set(name, known ?? scope.silently(line, value));
+    scope.define("args", line, [[name, known ?? scope.silently(line, value)]]);
     steps.push({ type: "arguments", at: findings.location(line), values: [[name, value]] });
   }
   return steps;
@@ -122,7 +123,7 @@ const HANDLERS: Readonly<Record<string, Handler>> = {
   EXPOSE: settings(expose),
   HEALTHCHECK: settings(healthCheck),
   LABEL: settings(label),
-  MAINTAINER: settings(({ rest }, { scope }) => scope.image.labels.set("maintainer", rest)),
+  MAINTAINER: settings(({ line, rest }, context) => setLabel(line, "maintainer", rest, context)),
   SHELL: shell,
   STOPSIGNAL: settings(({ line, rest }, { scope, findings }) => {
     scope.image.extras.stop_signal = scope.value(line, rest);
@@ -162,7 +163,10 @@ export function stageSteps(instructions: readonly Instruction[], deps: StageDeps
       hasCache ||= run.hasCache;
     } else made = HANDLERS[instruction.name]?.(instruction, deps) ?? [];
     const text = instructionLabel(instruction);
+    deps.findings.checkStepCount(instruction.line, steps.length + made.length);
     for (const step of made) {
+      // Each RUN repeats the words of SHELL.
+      deps.findings.spend(instruction.line, JSON.stringify(step).length);
       steps.push(step);
       labels.push(text);
     }

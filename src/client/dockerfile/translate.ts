@@ -5,12 +5,15 @@ import {
   isPrompt,
   nearest,
   withoutVariables,
+  BUILD_LIMITS,
+  tooLargeText,
 } from "../../domain/core.ts";
 import { parseFlags } from "./flags.ts";
 import { type SecretChoice, findProbe } from "./image-settings.ts";
 import { readInstructions, type Instruction } from "./instructions.ts";
 import { removeCaches } from "./mounts.ts";
-import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
+import { Findings } from "./findings.ts";
+import type { BuildPlan, PlannedStage } from "./plan.ts";
 import { Scope, type ParentImage, type ImageSettings } from "./scope.ts";
 import { INSTRUCTIONS, instructionText, readArguments, stageSteps } from "./stage.ts";
 import { isValidTrigger, readTriggers } from "./triggers.ts";
@@ -48,6 +51,8 @@ const platformValues = (architecture: string): [string, string][] =>
 export const dependsOnPlatform = (text: string): boolean =>
   /(TARGET|BUILD)(ARCH|PLATFORM)|--platform/.test(text);
 
+const MAX_SUGGESTIONS = 20;
+
 const FROM_FLAGS = { platform: true } as const;
 
 interface WrittenStage {
@@ -63,14 +68,18 @@ interface WrittenStage {
 /** @throws AppError invalid_request with all problems, each with its line */
 export function translateDockerfile(text: string, options: TranslateOptions): BuildPlan {
   const findings = new Findings(options.file, options.isImage);
-  const { escape, instructions } = readInstructions(text, findings.refuse);
-  const plan = new Translator(findings, escape, options).translate(instructions);
-  throwProblems(findings);
+  const plan = translateInto(findings, text, options);
+  findings.throwProblems();
   return { ...plan, notes: findings.notes };
 }
 
-function translateUnchecked(text: string, options: TranslateOptions) {
-  const findings = new Findings(options.file);
+const translateUnchecked = (text: string, options: TranslateOptions) =>
+  translateInto(new Findings(options.file), text, options);
+
+/** @throws AppError invalid_request at a limit */
+function translateInto(findings: Findings, text: string, options: TranslateOptions) {
+  if (Buffer.byteLength(text) > BUILD_LIMITS.fileBytes)
+    throw new AppError("invalid_request", tooLargeText(options.file, BUILD_LIMITS.fileBytes));
   const { escape, instructions } = readInstructions(text, findings.refuse);
   return new Translator(findings, escape, options).translate(instructions);
 }
@@ -94,19 +103,15 @@ export function listImages(
   return stages.flatMap(({ image, at = "" }) => (image === undefined ? [] : [{ image, at }]));
 }
 
-/** @throws AppError invalid_request if there are any */
-export function throwProblems(findings: Findings): void {
-  const problems = findings.texts;
-  if (problems.length === 0) return;
-  throw new AppError("invalid_request", problems.join("; "), { meta: { problems } });
-}
-
 class Translator {
   readonly #findings: Findings;
   readonly #escape: Escape;
   readonly #options: TranslateOptions;
   readonly #globals: Scope;
   readonly #written: WrittenStage[] = [];
+  readonly #named = new Map<string, WrittenStage>();
+  /** Also counts the stages that wait for others, and so limits the depth of `#make`. */
+  #neededCount = 0;
   /** Stages that are needed, each after those that it uses. */
   readonly #made = new Map<string, PlannedStage>();
   readonly #scopes = new Map<number, { scope: Scope; hasCache: boolean }>();
@@ -183,7 +188,7 @@ class Translator {
       const value =
         this.#options.buildArgs.get(name) ??
         (text === undefined ? undefined : this.#globals.silently(instruction.line, text));
-      if (value !== undefined) this.#globals.args.set(name, value);
+      if (value !== undefined) this.#globals.define("args", instruction.line, [[name, value]]);
     }
   }
 
@@ -205,11 +210,13 @@ class Translator {
     if (hasName && !/^[a-z][a-z0-9-_.]*$/.test(lower)) {
       this.#findings.refuse(line, `the stage's name ${name} must begin with a letter`);
     }
-    if (lower !== "" && this.#written.some((stage) => stage.name === lower)) {
+    if (this.#named.has(lower)) {
       this.#findings.refuse(line, `an earlier stage has the name ${name}, too`);
     }
     parseFlags(from, FROM_FLAGS, this.#findings);
-    this.#written.push({ from, number: this.#written.length, name: lower, parent, instructions });
+    const stage = { from, number: this.#written.length, name: lower, parent, instructions };
+    this.#written.push(stage);
+    if (lower !== "") this.#named.getOrInsert(lower, stage);
   }
 
   #checkPlatform(from: Instruction): void {
@@ -245,15 +252,23 @@ class Translator {
 
   /** Finds a stage by name or number, among those before `end`. */
   #find(text: string, end: number): WrittenStage | undefined {
-    const before = this.#written.slice(0, end);
-    if (/^\d+$/.test(text)) return before[Number(text)];
-    return before.findLast(({ name }) => name !== "" && name === text.toLowerCase());
+    const found = /^\d+$/.test(text)
+      ? this.#written[Number(text)]
+      : this.#named.get(text.toLowerCase());
+    return found !== undefined && found.number < end ? found : undefined;
+  }
+
+  #countStage(line: number): void {
+    if (++this.#neededCount <= BUILD_LIMITS.stages) return;
+    const text = `the build needs more than the limit of ${BUILD_LIMITS.stages} stages, including the images of --from`;
+    this.#findings.stop(line, text);
   }
 
   /** Translates a stage, after those that it uses. */
   #make(stage: WrittenStage): { scope: Scope; hasCache: boolean } {
     const known = this.#scopes.get(stage.number);
     if (known !== undefined) return known;
+    this.#countStage(stage.from.line);
     this.#checkPlatform(stage.from);
     const parentStage = this.#find(stage.parent, stage.number);
     const before = parentStage === undefined ? undefined : this.#make(parentStage);
@@ -282,6 +297,7 @@ class Translator {
     );
     const at = this.#findings.location(stage.from.line);
     const first = values.length === 0 ? [] : [{ type: "arguments" as const, at, values }];
+    this.#findings.spend(stage.from.line, JSON.stringify(first).length);
     const hasCache = made.hasCache || before?.hasCache === true;
     const name = stageName(stage);
     this.#made.set(name, {
@@ -309,6 +325,7 @@ class Translator {
     }
     if (from === "") this.#findings.refuse(line, "--from needs a stage or an image");
     if (!this.#made.has(from)) {
+      this.#countStage(line);
       const at = this.#findings.location(line);
       this.#made.set(from, {
         name: from,
@@ -328,9 +345,12 @@ class Translator {
       .flatMap(({ rest }) =>
         splitWords(rest, this.#escape).map((word) => word.split("=")[0] ?? ""),
       );
-    for (const name of this.#options.buildArgs.keys()) {
-      if (known.includes(name) || PROXIES.includes(name)) continue;
-      const near = nearest(name, known);
+    const unused = new Set(this.#options.buildArgs.keys()).difference(
+      new Set([...known, ...PROXIES]),
+    );
+    for (const name of unused) {
+      // Each suggestion compares all names.
+      const near = unused.size > MAX_SUGGESTIONS ? undefined : nearest(name, known);
       const advice = near === undefined ? "" : `; did you mean ${near}?`;
       this.#findings.warn(`--build-arg ${name} is not used: there is no ARG ${name}${advice}`);
     }

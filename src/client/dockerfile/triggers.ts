@@ -1,6 +1,6 @@
 /** ONBUILD: instructions of a parent that run at the start of a stage. */
 import { readInstructions, type Instruction } from "./instructions.ts";
-import type { Findings } from "./plan.ts";
+import type { Findings } from "./findings.ts";
 import { INSTRUCTIONS } from "./stage.ts";
 
 /** Reports whether docker allows the instruction after ONBUILD. */

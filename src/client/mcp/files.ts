@@ -4,7 +4,7 @@ import { Readable } from "node:stream";
 import { AppError, KeyedLock } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { PendingWork } from "./pending-work.ts";
-import { type Edit, applyEdit } from "./text-edit.ts";
+import { type Edit, applyEdit, MAX_EDITED_BYTES } from "./text-edit.ts";
 import type { ToolCall } from "./tool-call.ts";
 import type { Workspace } from "./workspace.ts";
 
@@ -13,7 +13,6 @@ export const MAX_READ_BYTES = 32_768;
 const MAX_PICTURE_BYTES = 3 * 1_048_576;
 /** A program must ask for the rest of a larger picture anyway, and a model needs none of it. */
 const PICTURE_HEAD_BYTES = 48;
-const MAX_EDITED_BYTES = 16 * 1_048_576;
 
 /** The formats that models read, by the first bytes in hexadecimal. */
 const PICTURE_TYPES = [

@@ -1,6 +1,6 @@
 /** Replaces a part of a file, and keeps every other byte. */
 import { isUtf8 } from "node:buffer";
-import { AppError } from "../../domain/index.ts";
+import { AppError, tooLargeText } from "../../domain/index.ts";
 
 export interface Edit {
   readonly before: Buffer;
@@ -9,6 +9,8 @@ export interface Edit {
   readonly isText: boolean;
   readonly replacesAll: boolean;
 }
+
+export const MAX_EDITED_BYTES = 16 * 1_048_576;
 
 const refusal = (why: string) => new AppError("invalid_request", `nothing was changed: ${why}`);
 
@@ -46,6 +48,9 @@ export function applyEdit(file: Buffer, edit: Edit): { bytes: Buffer; count: num
   const adaptsLines = edit.isText && !before.includes("\r") && original.includes("\r\n");
   const searched = adaptsLines ? original.replaceAll("\r\n", "\n") : original;
   const starts = findMatches(searched, before, edit.replacesAll);
+  // Many matches multiply the new text.
+  if (starts.length * (after.length - before.length) > MAX_EDITED_BYTES)
+    throw refusal(tooLargeText("the text that the edit adds", MAX_EDITED_BYTES));
 
   let [searchedAt, originalAt] = [0, 0];
   /** Takes ascending positions in `searched`. */

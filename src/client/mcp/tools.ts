@@ -18,7 +18,7 @@ const keep = z.boolean().optional().describe("keep it after this server has ende
 
 /** A single digit after the last group of four holds no byte. */
 const isBase64 = (text: string): boolean =>
-  /^[\w+/\s-]*={0,2}\s*$/.test(text) && text.replaceAll(/[\s=]/g, "").length % 4 !== 1;
+  /^[\w+/\s-]*(?:={1,2}\s*)?$/.test(text) && text.replaceAll(/[\s=]/g, "").length % 4 !== 1;
 
 function decode(name: string, text: string, encoding: "utf8" | "base64"): Buffer {
   // Node.js would skip what it cannot decode, and write the rest.

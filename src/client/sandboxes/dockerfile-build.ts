@@ -7,6 +7,7 @@ import {
   errorText,
   keepsLoginRegistry,
   parseSecretUse,
+  BUILD_LIMITS,
 } from "../../domain/core.ts";
 import type {
   BuildStage,
@@ -14,7 +15,6 @@ import type {
   BuildTemplateRequest,
   ImageInspection,
 } from "../../domain/index.ts";
-import { readTextFile } from "../../system/text-file.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import {
@@ -34,6 +34,7 @@ import { prepareBuild, type PreparedBuild } from "../dockerfile/prepare.ts";
 import { dependsOnPlatform, translateDockerfile } from "../dockerfile/translate.ts";
 import { registryPassword } from "./image-source.ts";
 import { HOST_NETWORK_NOTE, type StepFlags, toStepOptions } from "./step-options.ts";
+import { readBuildFile } from "../dockerfile/build-files.ts";
 
 /** Named as the flags of `build`. */
 export interface BuildSettings extends StepFlags {
@@ -167,8 +168,8 @@ async function readDockerfile(io: CliIo, dir: string, flags: BuildSettings) {
   const path = flags.file ?? join(dir, found);
   const name = "the file";
   const text = isTyped
-    ? decodeText(Buffer.from(await io.readStdin()), "standard input")
-    : await readTextFile(path, name);
+    ? decodeText(Buffer.from(await io.readStdin(BUILD_LIMITS.fileBytes)), "standard input")
+    : await readBuildFile(path, name);
   const file = isTyped ? "Dockerfile" : (flags.file ?? found);
   return {
     text,

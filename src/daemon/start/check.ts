@@ -92,7 +92,7 @@ export const checkDriver = async (config: Config): Promise<void> =>
 export async function unusableFiles({ config, sources }: LoadedConfig): Promise<string[]> {
   const checks: [keyof Config, (path: string) => Promise<unknown>][] = [
     ["ca_file", (path) => readCertificates("ca_file", path)],
-    ["envd_path", (path) => readBytes(path, "envd_path:", "config_invalid")],
+    ["envd_path", (path) => readBytes(path, "envd_path:", "config_invalid", Infinity)],
     ["registry_auth_file", (path) => readTextFile(path, "registry_auth_file:", "config_invalid")],
     ["cluster_secret_file", readClusterSecret],
     ["bucket_key_file", readBucketKey],

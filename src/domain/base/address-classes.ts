@@ -54,7 +54,7 @@ const TRANSLATED = [
 /** Reads a single address, also as URLs and sockets write it: `[::1]`, `fe80::1%eth0`. */
 function parseAddress(text: string): Network | undefined {
   if (text.includes("/")) return undefined;
-  const address = parseNetwork(text.replace(/^\[(.*)\]$/, "$1").replace(/%.*$/, ""));
+  const address = parseNetwork(text.replace(/^\[(.*)\]$/, "$1").replace(/%.*/s, ""));
   if (address === undefined || isV4Network(address)) return address;
   const offset = TRANSLATED.find(({ networks }) => isWithinAny(address, networks))?.offset;
   return offset === undefined ? address : toV4Address(address.address.slice(offset, offset + 4));
@@ -65,7 +65,7 @@ export function normalizeAddress(text: string): string {
   const found = parseAddress(text);
   return found !== undefined && isV4Network(found)
     ? found.address.slice(12).join(".")
-    : text.replace(/^\[|\]$|%.*$/g, "");
+    : text.replace(/^\[|\]$|%.*/gs, "");
 }
 
 /**

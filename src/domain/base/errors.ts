@@ -254,7 +254,7 @@ export const isAppError = (error: unknown, code?: ErrorCode): error is AppError 
   error instanceof AppError && (code === undefined || error.code === code);
 
 /** Frames of a stack that a library has put into its message, or that came from another thread. */
-const FRAMES = /\n\s+at [^\n]*/g;
+const FRAMES = /\n[ \t]+at [^\n]*/g;
 
 /**
  * Joins the messages of an error and its causes with `: `, outermost first. Stacks belong in logs,

@@ -6,6 +6,12 @@ import { countBytes } from "./request-rules.ts";
 
 type Labels = Readonly<Record<string, string>>;
 
+/** The labels of an image or a sandbox. See `assertLabelsKnown` for long values. */
+export const longLabelsSchema = z.record(
+  z.string().max(LIMITS.labelNameCharacters),
+  z.string().max(LIMITS.labelValueCharacters),
+);
+
 const countCharacters = (labels: Labels): number =>
   Object.entries(labels).reduce((sum, [key, value]) => sum + key.length + value.length, 0);
 

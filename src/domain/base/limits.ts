@@ -36,6 +36,9 @@ export const LIMITS = {
   /** Labels of one template or sandbox, and the characters of their keys and values. */
   labels: 1_000,
   labelCharacters: 1024 * 1024,
+  /** A label of an image or a sandbox. Dev containers keep their whole configuration in one. */
+  labelNameCharacters: 256,
+  labelValueCharacters: 64 * 1024,
   /** Bytes of one sandbox's labels. Every list and event of the sandbox carries them. */
   sandboxLabelBytes: 64 * 1024,
   /** Linux's limits: of one argument or `NAME=VALUE`, and of all that a command gets. */

@@ -6,6 +6,8 @@ import { distance } from "fastest-levenshtein";
  * limit.
  */
 export function nearest(mistyped: string, names: readonly string[], max = 3): string | undefined {
+  // The comparison takes quadratic time, and nobody types such a name.
+  if (mistyped.length > 256) return undefined;
   const [near] = names
     .map((name) => ({ name, distance: distance(mistyped, name) }))
     .sort((a, b) => a.distance - b.distance);

@@ -93,20 +93,38 @@ export function parseBearerToken(
 /** Levels of objects and arrays in JSON from outside. Deeper ones would exhaust the stack. */
 export const JSON_LEVELS = 100;
 
+export const TOO_DEEP_DETAIL = `has more than ${JSON_LEVELS} levels of objects and arrays`;
+
 /** Reports whether JSON is nested deeper than the limit, without parsing it. */
 export function isTooDeep(text: string, max = JSON_LEVELS): boolean {
   let level = 0;
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at);
     if (code === QUOTE) {
-      do at = text.indexOf('"', at + 1);
-      while (at > 0 && isEscaped(text, at));
-      if (at < 0) return false;
+      at = findStringEnd(text, at);
     } else if (code === 0x5b || code === 0x7b) {
       if (++level > max) return true;
     } else if (code === 0x5d || code === 0x7d) level--;
   }
   return false;
+}
+
+/** Counts the members and items of JSON by their commas, without parsing it. */
+export function countJsonValues(text: string): number {
+  let count = 1;
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at);
+    if (code === QUOTE) at = findStringEnd(text, at);
+    else if (code === 0x2c) count++;
+  }
+  return count;
+}
+
+function findStringEnd(text: string, start: number): number {
+  let at = start;
+  do at = text.indexOf('"', at + 1);
+  while (at > 0 && isEscaped(text, at));
+  return at < 0 ? text.length : at;
 }
 
 const QUOTE = 0x22;
@@ -117,6 +135,10 @@ function isEscaped(text: string, at: number): boolean {
   while (text.charCodeAt(first - 1) === BACKSLASH) first--;
   return (at - first) % 2 === 1;
 }
+
+/** Shortens a text that an error quotes. */
+export const excerpt = (text: string): string =>
+  text.length <= 200 ? text : `${text.slice(0, 200)}…`;
 
 /** Quotes one word of a POSIX shell command if necessary. */
 export { quote as shellWord } from "shlex";

@@ -14,6 +14,8 @@ import { httpProbeSchema } from "../guest/commands/container.ts";
 import { storageRequestSchema } from "../records/request-schema.ts";
 import { nameSchema } from "../records/tag.ts";
 import { networkChangeSchema, networkConfigSchema } from "../base/network-schema.ts";
+import { longLabelsSchema } from "../base/labels.ts";
+import { BUILD_LIMITS } from "../base/input-limits.ts";
 
 /** A script of a here-document may be long. Its bytes are counted when it runs. */
 const scriptText = z.string().max(LIMITS.argumentBytes);
@@ -131,7 +133,7 @@ const stageSchema = z.strictObject({
   template: shortTextSchema.optional(),
   stage: shortTextSchema.optional().describe("name or number of an earlier stage"),
   at: z.string().max(1_024).optional(),
-  steps: z.array(buildStepSchema).max(1_000),
+  steps: z.array(buildStepSchema).max(BUILD_LIMITS.stepsPerStage),
 });
 export type BuildStage = z.infer<typeof stageSchema>;
 
@@ -144,7 +146,7 @@ const imageChangesSchema = z.strictObject({
   entrypoint: z.array(commandText).optional(),
   cmd: z.array(commandText).optional(),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).optional(),
-  labels: z.record(shortTextSchema, z.string().max(4_096)).optional(),
+  labels: longLabelsSchema.optional(),
 });
 
 export const buildTemplateSchema = z.strictObject({
@@ -156,7 +158,7 @@ export const buildTemplateSchema = z.strictObject({
     .optional()
     .describe("tags that move to the template when it is READY"),
   labels: z.record(shortTextSchema, z.string().max(4_096)).optional(),
-  stages: z.array(stageSchema).min(1).max(64),
+  stages: z.array(stageSchema).min(1).max(BUILD_LIMITS.stages),
   image_digests: z
     .record(
       z.string().regex(/^\S+$/, "must be an image"),
@@ -177,7 +179,7 @@ export const buildTemplateSchema = z.strictObject({
     .partialRecord(
       z.enum(["amd64", "arm64"]),
       z.strictObject({
-        stages: z.array(stageSchema).min(1).max(64),
+        stages: z.array(stageSchema).min(1).max(BUILD_LIMITS.stages),
         image_changes: imageChangesSchema.optional(),
       }),
     )

@@ -1,6 +1,10 @@
 /** Variables in texts of build steps, as in Dockerfiles: `$NAME`, `${NAME:-word}` and others. */
 import { AppError } from "../base/errors.ts";
 import { ANY_CHARACTER, matchEnds, type PatternPart } from "../base/wildcards.ts";
+import { BUILD_LIMITS, tooLargeText } from "../base/input-limits.ts";
+import { excerpt } from "../base/text.ts";
+import { argumentSizeProblem } from "../base/request-rules.ts";
+import { LIMITS } from "../base/limits.ts";
 
 export type VariableLookup = (name: string) => string | undefined;
 
@@ -11,10 +15,7 @@ export const DEFAULT_VARIABLES: ReadonlyMap<string, string> = new Map([
 
 const NAME = /^[A-Za-z_][A-Za-z0-9_]*/;
 const OPERATOR = /^(:[-+?]|[-+?]|##?|%%?|\/\/?)/;
-/** Levels of `${` within each other. Thousands would exhaust the stack. */
-const MAX_LEVELS = 100;
-/** Characters that one text may copy and compare: a few replacements can multiply them. */
-const MAX_STEPS = 2_000_000;
+const { variableLevels: MAX_LEVELS, wordExpansion: MAX_STEPS } = BUILD_LIMITS;
 
 interface Expansion {
   readonly lookup: VariableLookup;
@@ -25,22 +26,52 @@ interface Expansion {
 
 /** Returns the text that `expandVariables` turns into the given one. */
 export const withoutVariables = (text: string): string =>
-  text.replaceAll(/\\*\$/g, (found) => `${found.slice(0, -1).repeat(2)}\\$`);
+  text.replaceAll(/(?<!\\)\\*\$/g, (found) => `${found.slice(0, -1).repeat(2)}\\$`);
 
 const refuse = (text: string, detail: string) =>
-  new AppError("invalid_request", `${JSON.stringify(text)} ${detail}`);
+  new AppError("invalid_request", `${JSON.stringify(excerpt(text))} ${detail}`);
+
+export const tooMuchToExpand = (limit: number): string =>
+  `is too much to expand, with more than the limit of ${limit} characters: use shorter values or fewer patterns`;
+
+/**
+ * Returns why no command could get a stage's variables. This also ends a value that doubles.
+ * @param added the part of `all` that a step has set
+ */
+export function variablesProblem(
+  all: ReadonlyMap<string, string>,
+  added: readonly (readonly [string, string])[],
+): string | undefined {
+  for (const [name, value] of added) {
+    const problem = argumentSizeProblem(`${name}=${value}`);
+    if (problem !== undefined) return `the variable ${excerpt(name)} ${problem}`;
+  }
+  if (all.size > BUILD_LIMITS.variables)
+    return `the stage has more than the limit of ${BUILD_LIMITS.variables} variables`;
+  let size = 0;
+  for (const [name, value] of all) size += name.length + value.length;
+  return size > LIMITS.commandBytes
+    ? tooLargeText("the stage's environment", LIMITS.commandBytes)
+    : undefined;
+}
 
 /**
  * Replaces variables by their values, and by nothing where they have none. A backslash keeps a
  * dollar sign. Two of them before a dollar sign are one; elsewhere backslashes mean nothing.
+ * @param onSpend gets the characters that are copied and compared, for a limit of several texts
  * @throws AppError invalid_request for a brace that is not closed, an unknown operator, and the
  * message of `${NAME:?message}`
  */
-export function expandVariables(text: string, lookup: VariableLookup): string {
+export function expandVariables(
+  text: string,
+  lookup: VariableLookup,
+  onSpend?: (steps: number) => void,
+): string {
   let left = MAX_STEPS;
   const spend = (steps: number) => {
     left -= steps;
-    if (left < 0) throw refuse(text, "is too much to expand: use shorter values or fewer patterns");
+    if (left < 0) throw refuse(text, tooMuchToExpand(MAX_STEPS));
+    onSpend?.(steps);
   };
   return expandUntil(text, 0, { lookup, spend, level: 0 }, "").value;
 }

@@ -1,6 +1,7 @@
 /** The rules of .dockerignore files: which paths a build leaves out. Pure. */
 import { splitPath } from "../base/paths.ts";
 import { ANY_CHARACTER, wildcards, type PatternPart, type Wildcards } from "../base/wildcards.ts";
+import { BUILD_LIMITS } from "../base/input-limits.ts";
 
 interface Rule {
   readonly matches: Wildcards;
@@ -44,11 +45,19 @@ export class IgnorePatterns {
 
   /**
    * @param lines as in the file: blank lines and comments mean nothing
-   * @throws Error for a pattern that has no meaning
+   * @throws Error for a pattern that has no meaning, and beyond the limits
    */
   constructor(lines: readonly string[]) {
-    this.#rules = lines.flatMap((line) => {
+    const { ignorePatterns: maxCount, ignorePatternCharacters: maxLength } = BUILD_LIMITS;
+    let count = 0;
+    this.#rules = lines.flatMap((line, index) => {
       const written = line.startsWith("#") ? "" : line.trim();
+      if (written.length > maxLength)
+        throw new Error(
+          `the pattern in line ${index + 1} has more than the limit of ${maxLength} characters`,
+        );
+      if (written !== "" && ++count > maxCount)
+        throw new Error(`line ${index + 1} is beyond the limit of ${maxCount} patterns`);
       const isException = written.startsWith("!");
       const path = splitPath(isException ? written.slice(1).trim() : written).join("/");
       if (path === "") return [];

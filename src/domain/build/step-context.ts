@@ -2,8 +2,10 @@
 import { withoutUndefined } from "../base/fields.ts";
 import { absolutePath } from "../base/paths.ts";
 import type { BuildStep, BuildTemplateRequest } from "./build-steps.ts";
-import { DEFAULT_VARIABLES, expandVariables } from "./expand.ts";
+import { DEFAULT_VARIABLES, expandVariables, tooMuchToExpand, variablesProblem } from "./expand.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
+import { AppError } from "../base/errors.ts";
+import { BUILD_LIMITS } from "../base/input-limits.ts";
 
 type Values = ReadonlyMap<string, string>;
 
@@ -30,17 +32,37 @@ export const initialStepContext = ({ env, user, working_dir }: ImageConfig): Ste
 });
 
 /** Replaces the variables that a step sees. @throws AppError invalid_request */
-export const expandText = (text: string, { env, args }: Pick<StepContext, "env" | "args">) =>
-  expandVariables(text, (name) => env.get(name) ?? args.get(name) ?? DEFAULT_VARIABLES.get(name));
+export const expandText = (
+  text: string,
+  { env, args }: Pick<StepContext, "env" | "args">,
+  onSpend?: (steps: number) => void,
+) =>
+  expandVariables(
+    text,
+    (name) => env.get(name) ?? args.get(name) ?? DEFAULT_VARIABLES.get(name),
+    onSpend,
+  );
 
 function withValues(
   context: StepContext,
   before: Values,
   values: readonly (readonly [string, string])[],
 ): Values {
+  let spent = 0;
+  const spend = (steps: number): void => {
+    spent += steps;
+    if (spent > BUILD_LIMITS.wordExpansion)
+      throw new AppError(
+        "invalid_request",
+        `the step ${tooMuchToExpand(BUILD_LIMITS.wordExpansion)}`,
+      );
+  };
   // All values of one step see the variables as they were before it.
-  const added = values.map(([name, value]) => [name, expandText(value, context)] as const);
-  return new Map([...before, ...added]);
+  const added = values.map(([name, value]) => [name, expandText(value, context, spend)] as const);
+  const all = new Map([...before, ...added]);
+  const problem = variablesProblem(all, added);
+  if (problem !== undefined) throw new AppError("invalid_request", problem);
+  return all;
 }
 
 /** Returns the context of the next step. */

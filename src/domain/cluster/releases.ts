@@ -67,6 +67,19 @@ export function assertUpgraded(facts: readonly MemberRelease[], subject: string)
 }
 
 /**
+ * 0.5.0 reads neither a sandbox nor a build's job that has a longer label.
+ * @throws AppError upgrade_incomplete
+ */
+export function assertLabelsKnown(
+  labels: Readonly<Record<string, string>> | undefined,
+  listMembers: () => readonly MemberRelease[],
+): void {
+  const [name] = Object.entries(labels ?? {}).find(([, value]) => value.length > 4_096) ?? [];
+  if (name !== undefined)
+    assertUpgraded(listMembers(), `the label ${name}, with more than 4096 characters,`);
+}
+
+/**
  * 0.5.0 refuses a saved guest whose description has an unknown key. Without the size limit, the
  * guest can grow to the size of its machine, which quotas and admission check as usual.
  */

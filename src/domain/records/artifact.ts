@@ -22,9 +22,9 @@ export const artifactMachine = defineMachine("artifact", {
 const GIB = 1024 ** 3;
 const MIB = 1024 ** 2;
 
-const SIZE = /^\s*(\d+(?:\.\d+)?)\s*([kmgtp]i?b?|b)?\s*$/i;
+const SIZE = /^\s*(\d+(?:\.\d+)?)(?:\s*([kmgtp]i?b?|b))?\s*$/i;
 /** Sizes as requests have always had them, which other programs read as well. */
-const PLAIN_SIZE = /^\s*\d+(?:\.\d+)?\s*(?:(?:Ki|Mi|Gi|Ti|K|M|G|T)B?)?\s*$/;
+const PLAIN_SIZE = /^\s*\d+(?:\.\d+)?(?:\s*(?:Ki|Mi|Gi|Ti|K|M|G|T)B?)?\s*$/;
 const SIZE_UNITS: Readonly<Record<string, number>> = {
   b: 1,
   k: 1024,

@@ -3,7 +3,7 @@ import { z } from "zod";
 import { managingClientSchema } from "../access/managing-client.ts";
 import { mountRequestsSchema } from "../guest/volumes/mount.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
-import { platformSchema, stringMapSchema } from "../base/schema-fields.ts";
+import { platformSchema } from "../base/schema-fields.ts";
 import { startEgressSchema } from "../guest/egress/egress.ts";
 import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
 import { healthLogSchema } from "../guest/commands/health-check.ts";
@@ -24,6 +24,7 @@ import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { volumeMountsSchema, volumeNameSchema } from "../guest/volumes/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { networkChangeSchema } from "../base/network-schema.ts";
+import { longLabelsSchema } from "../base/labels.ts";
 
 export const pauseSandboxSchema = z.strictObject({ mode: pauseModeSchema.optional() });
 export type PauseSandboxRequest = z.infer<typeof pauseSandboxSchema>;
@@ -97,10 +98,7 @@ export const forkSandboxSchema = z.strictObject({
   timeout_s: sandboxTimeoutS
     .optional()
     .describe("timeout of each copy; default: the original's timeout"),
-  labels: z
-    .record(z.string().max(256), z.string().max(4_096))
-    .optional()
-    .describe("added to the original's labels"),
+  labels: longLabelsSchema.optional().describe("added to the original's labels"),
   serves_folders: z
     .boolean()
     .optional()
@@ -124,7 +122,7 @@ export const runSandboxSchema = z.strictObject({
     .string()
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, "must be lower-case letters, digits and dashes")
     .optional(),
-  labels: stringMapSchema.optional(),
+  labels: longLabelsSchema.optional(),
   env: environmentSchema
     .optional()
     .describe("environment variables of commands in the sandbox, added to those of the template"),

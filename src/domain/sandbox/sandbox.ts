@@ -15,6 +15,7 @@ import { volumeMountSchema } from "../guest/volumes/volume.ts";
 import { wantedSchema } from "./wanted.ts";
 import { networkConfigSchema } from "../base/network-schema.ts";
 import { projectPolicySchema } from "../access/project-policy.ts";
+import { longLabelsSchema } from "../base/labels.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;
@@ -245,7 +246,7 @@ export const sandboxSchema = z.looseObject({
     .describe("the sandbox was started with `main`, `guest` or `client_data`"),
   pid: z.number().int().optional(),
   ports: z.record(z.string(), z.object({ host: z.string(), port: z.number().int() })),
-  labels: z.record(shortTextSchema, textSchema),
+  labels: longLabelsSchema,
   /** Duration of each step of the start, in milliseconds. */
   timings: z.record(z.string(), z.number()),
   created_at: z.string(),

@@ -1,5 +1,6 @@
 /** The patterns of docker's filter `reference`, such as `web`, `we*` and `team/*:1.?`. */
-import { AppError, parseCopyPattern } from "../../domain/core.ts";
+import { AppError, parseCopyPattern, assertPatternLength } from "../../domain/core.ts";
+import { toRepository } from "./reference.ts";
 
 /** Takes a reference with or without the default registry. */
 export type ReferencePattern = (reference: string) => boolean;
@@ -11,6 +12,7 @@ const shorten = (reference: string): string => reference.replace(/^docker\.io\/(
  * @throws AppError invalid_request
  */
 export function parseReferencePattern(text: string): ReferencePattern {
+  assertPatternLength(text);
   if (/[[\\]/.test(text.replaceAll(/\\.|\[[^\]]+\]/g, ""))) {
     const why = "has an unfinished [ or \\: write \\[ for the character itself";
     throw new AppError("invalid_request", `the pattern ${text} ${why}`);
@@ -18,7 +20,7 @@ export function parseReferencePattern(text: string): ReferencePattern {
   const pattern = parseCopyPattern(shorten(text));
   return (reference) => {
     const name = shorten(reference);
-    const repository = name.replace(/(:[^/:@]+)?(@.*)?$/, "");
+    const repository = toRepository(name);
     return name !== "" && (pattern.test(name) || pattern.test(repository));
   };
 }

@@ -174,3 +174,6 @@ function canonical(text: string): string {
 /** Host of the registry's API. Docker Hub's API has a different host name. */
 export const apiHost = (reference: RegistryReference): string =>
   reference.host === "docker.io" ? "registry-1.docker.io" : reference.host;
+
+/** Removes the tag and the digest from a text that may be no valid reference. */
+export const toRepository = (text: string): string => text.replace(/(:[^/:@]+)?(@.*)?$/s, "");

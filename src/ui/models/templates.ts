@@ -187,7 +187,7 @@ export function jobSentence(job: JobInfo, now: number): string {
 }
 
 const failure = (message: string): string =>
-  message === "" ? "no reason was recorded" : message.replace(/\.+$/, "");
+  message === "" ? "no reason was recorded" : message.replace(/(?<!\.)\.+$/, "");
 
 const readyNodesText = (job: JobInfo): string =>
   `${job.ready_node_count} of ${count(job.expected_node_count, "node")}`;
@@ -391,7 +391,7 @@ export function nodeWhy(node: TemplateWhy["nodes"][number]): string[] {
 export const sentence = (message: string): string =>
   message === ""
     ? ""
-    : `${message.charAt(0).toUpperCase()}${message.slice(1).replace(/\.+$/, "")}.`;
+    : `${message.charAt(0).toUpperCase()}${message.slice(1).replace(/(?<!\.)\.+$/, "")}.`;
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 

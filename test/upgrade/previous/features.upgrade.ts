@@ -109,6 +109,16 @@ it("serves requests about nodes of the other version", async () => {
   }
 
   await must(upgraded, "POST", "/v1/sandboxes", { template_id: templates.get("n1"), name: "kept" });
+  const labels = { long: "x".repeat(4_097) };
+  for (const [path, body] of Object.entries({
+    sandboxes: { template_id: templates.get("n1"), labels },
+    "sandboxes/kept/fork": { labels },
+    "templates/build": { stages: [{ image: "scratch", steps: [] }], image_changes: { labels } },
+  })) {
+    await expect(must(upgraded, "POST", `/v1/${path}`, body)).rejects.toThrow(
+      "the label long, with more than 4096 characters, needs 0.6.0: upgrade n0",
+    );
+  }
   await fleet.agree();
   await must(upgraded, "POST", "/v1/projects", { name: "acme" });
   await succeeds(upgraded, "token", "create", "--role", "read");

@@ -10,9 +10,10 @@ import {
 import type { Duplex } from "node:stream";
 import { DockerError, toDockerError } from "../protocol/errors.ts";
 import { type Fields, Message, encode } from "./protobuf.ts";
+import { INPUT_LIMITS, tooLargeText } from "../../../domain/index.ts";
+import { FrameSplitter } from "../../../system/frame-splitter.ts";
 
 const HEAD_BYTES = 5;
-const MAX_MESSAGE_BYTES = 16 * 2 ** 20;
 const STATUS = { ok: 0, unknown: 2, notFound: 5, unimplemented: 12 };
 const CONTENT_TYPE = { "content-type": "application/grpc" };
 const DRAIN_EVENTS = ["drain", "aborted", "close"];
@@ -24,18 +25,18 @@ function toFrame(fields: Fields): Buffer {
   return frame;
 }
 
+function measureFrame(bytes: Buffer, start: number): number {
+  if (bytes[start] !== 0) throw new DockerError(400, "a gRPC message is compressed");
+  const length = bytes.readUInt32BE(start + 1);
+  if (length > INPUT_LIMITS.messageBytes)
+    throw new DockerError(400, tooLargeText("a gRPC message", INPUT_LIMITS.messageBytes));
+  return HEAD_BYTES + length;
+}
+
 async function* readMessages(stream: Duplex): AsyncGenerator<Message, void> {
-  let rest = Buffer.alloc(0);
+  const frames = new FrameSplitter({ headBytes: HEAD_BYTES, measure: measureFrame });
   for await (const bytes of stream.iterator({ destroyOnReturn: false })) {
-    rest = Buffer.concat([rest, bytes as Buffer]);
-    while (rest.length >= HEAD_BYTES) {
-      const end = HEAD_BYTES + rest.readUInt32BE(1);
-      if (rest[0] !== 0 || end > MAX_MESSAGE_BYTES)
-        throw new DockerError(400, "a gRPC message is compressed or too large");
-      if (rest.length < end) break;
-      yield new Message(rest.subarray(HEAD_BYTES, end));
-      rest = rest.subarray(end);
-    }
+    for (const frame of frames.read(bytes as Buffer)) yield new Message(frame.subarray(HEAD_BYTES));
   }
 }
 
@@ -103,7 +104,7 @@ export class GrpcClient {
     // The patterns of a .dockerignore travel as headers.
     const options = {
       createConnection: () => connection,
-      maxSendHeaderBlockLength: MAX_MESSAGE_BYTES,
+      maxSendHeaderBlockLength: INPUT_LIMITS.messageBytes,
     };
     this.#session = connect("http://session", options).on("error", ignore);
   }

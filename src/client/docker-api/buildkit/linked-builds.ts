@@ -6,6 +6,7 @@
 import { z } from "zod";
 import { computeDigest } from "../../../formats/oci/digest.ts";
 import { type Fields, encode, toMapEntries } from "./protobuf.ts";
+import { parseJson } from "../protocol/json.ts";
 
 const CONFIG_KEY = "containerimage.config";
 const metadataSchema = z.object({ [CONFIG_KEY]: z.base64() });
@@ -27,5 +28,8 @@ export function findLinkedRef(
   const [, input] = /^input:(.*)/s.exec(source) ?? [];
   const metadata = input && options.get(`input-metadata:${input}`);
   if (!metadata) return undefined;
-  return Buffer.from(metadataSchema.parse(JSON.parse(metadata))[CONFIG_KEY], "base64").toString();
+  return Buffer.from(
+    metadataSchema.parse(parseJson(metadata, "the metadata of a build context"))[CONFIG_KEY],
+    "base64",
+  ).toString();
 }

@@ -1,5 +1,6 @@
 /** The wire format of Protocol Buffers, by field numbers. BuildKit's messages need only two types. */
 import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import { INPUT_LIMITS } from "../../../domain/index.ts";
 
 type Value = number | string | Buffer | Fields;
 /** An array is a repeated field, and an object a message. */
@@ -44,7 +45,9 @@ export class Message {
   /** @throws Error for bytes that are no message */
   constructor(bytes: Buffer) {
     const reader = new BinaryReader(bytes);
-    while (reader.pos < reader.len) {
+    const max = INPUT_LIMITS.messageFields;
+    for (let count = 1; reader.pos < reader.len; count++) {
+      if (count > max) throw new Error(`a gRPC message has more than the limit of ${max} fields`);
       const [field, type] = reader.tag();
       if (type === WireType.Varint) {
         this.#numbers.set(field, Number(reader.int64()));

@@ -2,7 +2,6 @@
 import { existsSync } from "node:fs";
 import { mkdtemp } from "node:fs/promises";
 import { join, posix } from "node:path";
-import { readTextFile } from "../../../system/text-file.ts";
 import type { ContextCopy } from "../../dockerfile/plan.ts";
 import { buildDockerfile, unpackContext } from "../routes/build-routes.ts";
 import { readBuildKitOptions } from "../options/build-options.ts";
@@ -14,6 +13,9 @@ import { hasLinkedSource, listFollowPaths } from "./context-selection.ts";
 import type { GrpcClient } from "./grpc.ts";
 import { findLinkedRef } from "./linked-builds.ts";
 import { fetchFolder, fetchLogin, fetchUpload, offersSecret } from "./session.ts";
+import { readBuildFile, readIgnoreFile } from "../../dockerfile/build-files.ts";
+import { readInstructions } from "../../dockerfile/instructions.ts";
+import { splitWords } from "../../dockerfile/words.ts";
 
 type Options = ReadonlyMap<string, string>;
 
@@ -76,8 +78,8 @@ function toQuery({ options, signal }: Solve): Query {
 /** The client expects the patterns without comments and in their shortest form. */
 async function readPatterns(path: string | undefined): Promise<string[]> {
   if (path === undefined) return [];
-  return (await readTextFile(path, "the .dockerignore")).split(/\r\n?|\n/).flatMap((line) => {
-    const [, negation = "", pattern] = /^\s*(!?)\s*(.*?)\s*$/.exec(line) ?? [];
+  return (await readIgnoreFile(path)).lines.flatMap((line) => {
+    const [, negation = "", pattern] = /^(!?)\s*(.*)/s.exec(line.trim()) ?? [];
     if (!pattern || line.startsWith("#")) return [];
     return negation + posix.normalize(pattern).replace(/^\/(?=.)|(?<=.)\/$/g, "");
   });
@@ -134,9 +136,11 @@ export async function solveDockerfile(
     ((copies: readonly ContextCopy[]) =>
       fetchContext("context", copies, `${dockerfile}.dockerignore`));
 
-  const text = existsSync(dockerfile) ? await readTextFile(dockerfile, "the Dockerfile") : "";
-  for (const [, stage = ""] of text.matchAll(/^\s*FROM\s.*\sAS\s+(\S+)/gim)) {
-    if (options.has(`context:${stage.toLowerCase()}`))
+  const text = existsSync(dockerfile) ? await readBuildFile(dockerfile, "the Dockerfile") : "";
+  const { escape, instructions } = readInstructions(text, () => undefined);
+  for (const { name, rest } of instructions) {
+    const [, , stage] = name === "FROM" ? splitWords(rest, escape) : [];
+    if (stage !== undefined && options.has(`context:${stage.toLowerCase()}`))
       throw unsupported(`a build context that replaces the stage ${stage}`);
   }
 

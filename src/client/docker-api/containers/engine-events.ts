@@ -13,6 +13,7 @@ import { getNetworkMode } from "./description-defaults.ts";
 import { listUserNetworks } from "../options/default-bridge.ts";
 import { toDockerId, toImageId } from "../protocol/ids.ts";
 import { toMounts } from "./container-views.ts";
+import { toRepository } from "../../../formats/oci/reference.ts";
 
 const MAX_EVENTS_KEPT = 1_000;
 
@@ -84,7 +85,7 @@ export class EngineEvents {
 
   /** Unlike the other events of an image, this event has the reference as its id. */
   publishPull({ config }: ImageInfo, reference: string): void {
-    const name = reference.replace(/(:[^/:@]+)?(@.*)?$/, "");
+    const name = toRepository(reference);
     this.#publish({
       type: "image",
       action: "pull",

@@ -62,7 +62,7 @@ function toColumnList(options: string): string {
   const [, flags = "", list] = /^(.*?)(?:o *(.+))?$/s.exec(options.trim() || "-ef") ?? [];
   if (!(list === undefined ? /^[-aAefuwx ]*$/ : /^[-aAewx ]*$/).test(flags))
     throw unsupported(`ps ${options} (use -ef, aux, ax or -o COLUMNS)`);
-  if (list !== undefined) return list.replaceAll(/ +-o/g, ",");
+  if (list !== undefined) return list.replaceAll(/(?<! ) +-o/g, ",");
   if (flags.includes("u")) return "user,pid,pcpu,pmem,vsz,rss,tty=TTY,stat,start_time,bsdtime,args";
   if (flags.includes("x")) return "pid,tty=TTY,stat,bsdtime,args";
   return flags.includes("f") ? "user=UID,pid,ppid,cmd" : "pid,tty=TTY,time,comm=CMD";

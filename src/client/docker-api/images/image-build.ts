@@ -18,9 +18,10 @@ import {
 import { followLog } from "../../api/job-lines.ts";
 import { allowsSecret, toPolicyNetwork, toPolicyRules } from "../../sandboxes/policy.ts";
 import type { Engine } from "../engine.ts";
-import { DockerError } from "../protocol/errors.ts";
+import { DockerError, toDockerError } from "../protocol/errors.ts";
 import type { Query } from "../protocol/exchange.ts";
 import { publishImage } from "./images.ts";
+import { findLine } from "../../dockerfile/field-lines.ts";
 
 export type Parents = ReadonlyMap<string, ParentImage & { readonly template: string }>;
 
@@ -117,7 +118,11 @@ export async function buildImage(
     }),
     image_changes: plan.image_changes,
   });
-  const { job_id: jobId } = await client.call("POST /v1/templates/build", { body });
+  const { job_id: jobId } = await client
+    .call("POST /v1/templates/build", { body })
+    .catch((error: unknown) => {
+      throw toDockerError(error, (path) => findLine(path, body));
+    });
   const progress = new BuildProgress(files.stages, files.labels);
   let lastStep: BuildStep | undefined;
   const job = await followLog({ ...io, interrupted: call.signal }, client, {

@@ -14,7 +14,7 @@ import {
   toDockerHealthCheck,
   toPartedImage,
 } from "../../../domain/index.ts";
-import { isSameName } from "../../../formats/oci/reference.ts";
+import { isSameName, toRepository } from "../../../formats/oci/reference.ts";
 import type { Client } from "../../api/client.ts";
 import { requireReady } from "../../api/job-follow.ts";
 import { watchJob } from "../../api/job-watch.ts";
@@ -36,7 +36,11 @@ export const findPlatform = (call: Query): string | undefined =>
 
 /** Returns a header that has JSON in base64. */
 export const readJsonHeader = <T>(call: Exchange, name: string, schema: z.ZodType<T>): T =>
-  parseFields(schema, Buffer.from(String(call.request.headers[name] ?? ""), "base64").toString());
+  parseFields(
+    schema,
+    Buffer.from(String(call.request.headers[name] ?? ""), "base64").toString(),
+    `the header ${name}`,
+  );
 
 export const listImages = async (client: Client, name?: string): Promise<ImageInfo[]> =>
   (await client.call("GET /v1/images", { query: { name } })).items;
@@ -179,7 +183,7 @@ export async function withErrorLine(call: Exchange, work: () => Promise<void>): 
 
 export function joinName(repository: string, tag: string): string {
   if (tag === "") return repository;
-  return repository.replace(/(:[^/:@]+)?(@.*)?$/, "") + (tag.includes(":") ? "@" : ":") + tag;
+  return toRepository(repository) + (tag.includes(":") ? "@" : ":") + tag;
 }
 
 export const listTags = ({ names }: ImageInfo): string[] =>

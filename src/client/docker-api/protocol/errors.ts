@@ -2,7 +2,7 @@
 import { InvalidArgumentError } from "commander";
 import { z } from "zod";
 import { type ErrorCode, errorText, isAppError } from "../../../domain/index.ts";
-import { describeIssues, describeProblems } from "./field-problems.ts";
+import { describeIssues, describeProblems, type NameSource } from "./field-problems.ts";
 
 export class DockerError extends Error {
   readonly status: number;
@@ -13,7 +13,7 @@ export class DockerError extends Error {
   }
 }
 
-export function toDockerError(error: unknown): DockerError {
+export function toDockerError(error: unknown, nameSource?: NameSource): DockerError {
   if (error instanceof DockerError) return error;
   if (error instanceof z.ZodError) return new DockerError(400, describeIssues(error));
   if (
@@ -25,7 +25,7 @@ export function toDockerError(error: unknown): DockerError {
   if (!isAppError(error)) return new DockerError(500, errorText(error));
   return new DockerError(
     error.row.status === 422 ? 400 : error.row.status,
-    describeProblems(errorText(error), error.meta.errors ?? []),
+    describeProblems(errorText(error), error.meta.errors ?? [], nameSource),
   );
 }
 

@@ -4,9 +4,10 @@ import { STATUS_CODES, ServerResponse, type IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import type { z } from "zod";
 import { joinStreams } from "../../../system/join-streams.ts";
-import { readBytes } from "../../api/client.ts";
 import { DockerError } from "./errors.ts";
 import { parseFields } from "./field-names.ts";
+import { INPUT_LIMITS, tooLargeText } from "../../../domain/index.ts";
+import { readUpTo } from "../../../system/text-file.ts";
 
 export const API_VERSION = "1.44";
 export const RAW_STREAM = "application/vnd.docker.raw-stream";
@@ -16,6 +17,8 @@ const HEADERS = {
   "Docker-Experimental": "false",
   "Builder-Version": "1",
 };
+
+const BODY = "the request body";
 
 /** Shared, because each new error would record a stack. */
 const CLOSED = new Error("the connection to docker's client has closed");
@@ -82,13 +85,26 @@ export class Exchange {
     return seconds * 1_000 || undefined;
   }
 
-  async json<Body>(schema: z.ZodType<Body>): Promise<Body> {
+  async json<Body>(
+    schema: z.ZodType<Body>,
+    maxBytes: number = INPUT_LIMITS.dockerBodyBytes,
+  ): Promise<Body> {
+    this.#body ??= await this.#readBody(maxBytes);
     if (this.#parsed?.schema !== schema)
-      this.#parsed = {
-        schema,
-        value: parseFields(schema, (this.#body ??= (await readBytes(this.request)).toString())),
-      };
+      this.#parsed = { schema, value: parseFields(schema, this.#body, BODY) };
     return this.#parsed.value as Body;
+  }
+
+  async #readBody(maxBytes: number): Promise<string> {
+    const { request } = this;
+    const bytes =
+      Number(request.headers["content-length"]) > maxBytes
+        ? undefined
+        : await readUpTo(request.iterator({ destroyOnReturn: false }), maxBytes);
+    if (bytes !== undefined) return bytes.toString();
+    // The rest is discarded. A client whose connection closes while it sends misses the response.
+    request.resume();
+    throw new DockerError(413, tooLargeText(BODY, maxBytes));
   }
 
   #writeHead(status: number, own: Record<string, string>): void {

@@ -1,5 +1,6 @@
 /** Reads the field names of a request in any case, as dockerd's JSON decoder does. */
 import { z } from "zod";
+import { parseJson } from "./json.ts";
 
 type Schema = z.core.$ZodType;
 
@@ -58,18 +59,9 @@ function withSchemaNames(schema: Schema, value: unknown): unknown {
   );
 }
 
-/** A reviver of `JSON.parse` would take several times as long as the parsing. */
-function removeNulls(value: object): void {
-  for (const key in value) {
-    const item = (value as Record<string, unknown>)[key];
-    if (item === null) Reflect.deleteProperty(value, key);
-    else if (typeof item === "object") removeNulls(item);
-  }
-}
-
-/** Leaves out what is null, which Go's clients send for every field that is not set. */
-export function parseFields<Result>(schema: z.ZodType<Result>, json: string): Result {
-  const value: unknown = JSON.parse(json || "{}") ?? {};
-  if (typeof value === "object" && value !== null) removeNulls(value);
-  return schema.parse(withSchemaNames(schema, value));
-}
+/** @param subject names the text in errors */
+export const parseFields = <Result>(
+  schema: z.ZodType<Result>,
+  json: string,
+  subject = "the JSON",
+): Result => schema.parse(withSchemaNames(schema, parseJson(json, subject)));

@@ -42,15 +42,25 @@ const reword = (detail: string): string =>
     .replace(/^is required .*/, "is required")
     .replace(/^is not a known field.*/, "needs an upgrade of the node");
 
+const MAX_SHOWN_ISSUES = 50;
+
 /** For a request that docker-api refuses itself, whose fields are docker's. */
 export const describeIssues = ({ issues }: z.ZodError): string =>
-  describeFields(issues.map(toFieldProblem), {
+  describeFields(issues.slice(0, MAX_SHOWN_ISSUES).map(toFieldProblem), {
     nameField: (path) => `invalid ${path.length === 0 ? "request" : fieldName(path)}:`,
   }).join("; ");
 
+/** Names a field by the place where the user has written it. */
+export type NameSource = (path: readonly string[]) => string | undefined;
+
 /** For a request that the daemon refuses. A message that is a sentence of its own stays. */
-export function describeProblems(message: string, problems: readonly FieldProblem[]): string {
-  const names = { nameField: toSubject, reword };
+export function describeProblems(
+  message: string,
+  problems: readonly FieldProblem[],
+  nameSource?: NameSource,
+): string {
+  const nameField = (path: readonly string[]) => nameSource?.(path) ?? toSubject(path);
+  const names = { nameField, reword };
   if (listsProblems(message, problems)) return describeFields(problems, names).join("; ");
   const unsaid = problems.filter(({ detail }) => !message.includes(detail));
   return [message, ...describeFields(unsaid, names)].join("; ");

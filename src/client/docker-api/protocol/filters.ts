@@ -2,6 +2,9 @@
 import { z } from "zod";
 import { DockerError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
+import { INPUT_LIMITS } from "../../../domain/index.ts";
+import { NamePatterns } from "../../api/name-patterns.ts";
+import { parseJson } from "./json.ts";
 
 export type FilterSource = Pick<Exchange, "text">;
 export type FilterTests<T> = Readonly<Record<string, (item: T, value: string) => boolean>>;
@@ -14,8 +17,18 @@ const filtersSchema = z.record(
   ]),
 );
 
-export const readFilters = (call: FilterSource) =>
-  filtersSchema.parse(JSON.parse(call.text("filters") || "{}"));
+/** @throws DockerError */
+export function readFilters(call: FilterSource) {
+  const filters = filtersSchema.parse(parseJson(call.text("filters"), "the filters' JSON"));
+  const { length } = Object.values(filters).flat();
+  if (length <= INPUT_LIMITS.filterValues) return filters;
+  const text = `the filters have ${length} values, and the limit is ${INPUT_LIMITS.filterValues}`;
+  throw new DockerError(400, text);
+}
+
+/** @throws AppError invalid_request */
+export const readNamePatterns = (call: FilterSource): NamePatterns =>
+  new NamePatterns(readFilters(call)["name"]);
 
 export const isTrue = (value: string): boolean => /^(1|true)$/i.test(value);
 

@@ -4,11 +4,10 @@
  */
 import { once } from "node:events";
 import { type AddressInfo, type Socket, createServer } from "node:net";
-import { type Clock, errorText, labelFilter } from "../../../domain/index.ts";
+import { type Clock, errorText, labelFilter, INPUT_LIMITS } from "../../../domain/index.ts";
 import type { Removable } from "./removables.ts";
 
-const MAX_LINE_LENGTH = 8_192;
-const MAX_FILTERS = 10_000;
+const { reaperLineCharacters: MAX_LINE_LENGTH, reaperFilters: MAX_FILTERS } = INPUT_LIMITS;
 /** Outlasts a restart of the daemon. */
 const RETRY = { times: 20, pauseMs: 3_000 };
 /** Testcontainers' libraries differ in these names. */
@@ -82,11 +81,18 @@ export class Reaper {
     socket.on("data", (text: string) => {
       const lines = (rest + text).split("\n");
       rest = lines.pop() ?? "";
-      for (const line of lines.map((line) => line.trim()).filter(Boolean)) {
-        if (!this.#addFilter(line)) return void socket.destroy();
+      // A line that is too long already is refused before its end.
+      if (rest.length > MAX_LINE_LENGTH) lines.push(rest);
+      for (const line of lines) {
+        if (line.length <= MAX_LINE_LENGTH && line.trim() === "") continue;
+        const problem = this.#addFilter(line);
+        if (problem !== undefined) {
+          this.#deps.warn(`refused ${JSON.stringify(line.slice(0, 100))}: ${problem}`);
+          return void socket.destroy();
+        }
         socket.write("ACK\n");
       }
-      if (rest.length > MAX_LINE_LENGTH || socket.writableNeedDrain) socket.destroy();
+      if (socket.writableNeedDrain) socket.destroy();
     });
     socket
       .on("error", () => undefined)
@@ -97,19 +103,21 @@ export class Reaper {
       });
   }
 
-  #addFilter(line: string): boolean {
-    const terms = [...new URLSearchParams(line)];
+  /** @returns the reason for a refusal */
+  #addFilter(line: string): string | undefined {
+    if (line.length > MAX_LINE_LENGTH)
+      return `a line has more than the limit of ${MAX_LINE_LENGTH} characters`;
+    if (this.#filters.size >= MAX_FILTERS && !this.#filters.has(line))
+      return `the reaper has reached the limit of ${MAX_FILTERS} filters`;
+    const terms = [...new URLSearchParams(line.trim())];
     const isValid =
       terms.length > 0 && terms.every(([name, value]) => name === "label" && /^[^=]+=/.test(value));
-    if (!isValid || line.length > MAX_LINE_LENGTH || this.#filters.size >= MAX_FILTERS) {
-      this.#deps.warn(`refused ${JSON.stringify(line.slice(0, 100))}: expected label=NAME=VALUE`);
-      return false;
-    }
+    if (!isValid) return "expected label=NAME=VALUE";
     this.#filters.set(
       line,
       terms.map(([, value]) => labelFilter(value)),
     );
-    return true;
+    return undefined;
   }
 
   #cleanUpAfter(ms: number): void {

@@ -10,7 +10,7 @@ import { containerConfigSchema, unsupported } from "../options/container-config.
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError } from "../protocol/errors.ts";
 import { type Exchange, RAW_STREAM } from "../protocol/exchange.ts";
-import { compileFilters, readFilters } from "../protocol/filters.ts";
+import { compileFilters, readFilters, readNamePatterns } from "../protocol/filters.ts";
 import { REAPER_IMAGE_ID, ReaperContainer } from "./reaper-container.ts";
 
 const IMAGE = /(^|\/)testcontainers(official)?\/ryuk([:@][^/]*)?$/;
@@ -63,10 +63,11 @@ const OWN_ROUTES: Record<string, (container: ReaperContainer, call: Exchange) =>
 
 function listReapers(all: Iterable<ReaperContainer>, call: Exchange) {
   const names = Object.keys(readFilters(call));
+  const patterns = readNamePatterns(call);
   const fits = compileFilters<ReaperContainer>(call, {
     ...Object.fromEntries(names.map((name) => [name, () => false])),
     id: ({ id }, value) => id.startsWith(value),
-    name: ({ name }, value) => [name, `/${name}`].some((text) => new RegExp(value).test(text)),
+    name: ({ name }, value) => patterns.testContainer(value, name),
     label: ({ labels }, value) => labelFilter(value)(labels),
     status: ({ status }, value) => status === value,
   });

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import { type BuildTemplateRequest, SCRATCH, parseArchitecture } from "../../../domain/index.ts";
-import { readTextFile } from "../../../system/text-file.ts";
 import { changeArchive } from "../../../formats/archives.ts";
 import { normalizedReference, parseReference } from "../../../formats/oci/reference.ts";
 import type { ParentImage } from "../../dockerfile/scope.ts";
@@ -41,10 +40,12 @@ import {
 import { loginSchema } from "../images/logins.ts";
 import { toMemory } from "../options/sandbox-request.ts";
 import { withScratchFolder } from "../scratch-folder.ts";
+import { readBuildFile } from "../../dockerfile/build-files.ts";
 
 const pairsSchema = z.record(z.string(), z.string());
 
-const readPairs = (call: Query, name: string) => parseFields(pairsSchema, call.text(name));
+const readPairs = (call: Query, name: string) =>
+  parseFields(pairsSchema, call.text(name), `the parameter ${name}`);
 
 interface DockerfileBuild extends Pick<ImageBuild, "stepOptions" | "offersSecret"> {
   readonly context: BuildContext & { readonly dockerfile: string };
@@ -115,7 +116,7 @@ export async function buildDockerfile(
   const { dockerfile, file } = context;
   if (!existsSync(dockerfile))
     throw new DockerError(400, `Cannot locate specified Dockerfile: ${file}`);
-  const text = await readTextFile(dockerfile, "the Dockerfile");
+  const text = await readBuildFile(dockerfile, "the Dockerfile");
   const platform =
     findPlatform(call) ?? parseArchitecture(/^FROM\s+--platform=(\S+)/im.exec(text)?.[1] ?? "");
   const options = {

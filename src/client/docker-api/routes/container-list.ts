@@ -11,6 +11,7 @@ import {
   type FilterTests,
   compileFilters,
   readFilters,
+  readNamePatterns,
 } from "../protocol/filters.ts";
 import type { Exchange } from "../protocol/exchange.ts";
 import { toDockerId } from "../protocol/ids.ts";
@@ -64,6 +65,7 @@ function compilePortFilters(call: FilterSource, nowMs: number) {
 /** Makes the tests that need no configuration. They keep each container that may fit. */
 async function prepareTests({ client, containers }: ListDeps, call: FilterSource, nowMs: number) {
   const { ancestor = [], network = [], volume = [], before = [], since = [] } = readFilters(call);
+  const patterns = readNamePatterns(call);
   const creations = new Map<string, string>();
   for (const text of [...before, ...since])
     creations.set(text, (await containers.getLastKnown(text)).sandbox.created_at);
@@ -78,7 +80,7 @@ async function prepareTests({ client, containers }: ListDeps, call: FilterSource
   const state = (container: Container) => toContainerState(container, nowMs);
   return {
     id: ({ id }, value) => id.startsWith(value),
-    name: ({ name }, value) => [name, `/${name}`].some((text) => new RegExp(value).test(text)),
+    name: ({ name }, value) => patterns.testContainer(value, name),
     label: hasLabel,
     before: ({ sandbox }, value) => sandbox.created_at < (creations.get(value) ?? ""),
     since: ({ sandbox }, value) => sandbox.created_at > (creations.get(value) ?? ""),

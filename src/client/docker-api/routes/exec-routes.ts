@@ -1,7 +1,7 @@
 /** Routes of `docker exec`. As with dockerd, the ids of these commands end with this process. */
 import { randomBytes } from "node:crypto";
 import { z } from "zod";
-import { toErrorCode, toExitCode } from "../../../domain/index.ts";
+import { toErrorCode, toExitCode, LIMITS } from "../../../domain/index.ts";
 import { parseDetachKeys } from "../../sandboxes/detach-keys.ts";
 import {
   type Attachment,
@@ -110,7 +110,7 @@ export function createExecRoutes(): EngineRoutes {
   };
   return {
     async "POST /containers/*/exec"({ containers, events }, call, text) {
-      const config = await call.json(execSchema);
+      const config = await call.json(execSchema, LIMITS.commandBodyBytes);
       const { id, name, labels, params, config: own } = await containers.getRunning(text);
       const container = { id, name, labels, params, config: { Image: own.Image } };
       const Id = randomBytes(32).toString("hex");

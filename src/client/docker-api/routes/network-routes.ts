@@ -22,7 +22,7 @@ import { assertMayJoin } from "../containers/container-policy.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "../protocol/errors.ts";
 import { Exchange } from "../protocol/exchange.ts";
-import { compileFilters } from "../protocol/filters.ts";
+import { compileFilters, readNamePatterns } from "../protocol/filters.ts";
 import { findByShortId, toDockerId } from "../protocol/ids.ts";
 import {
   describeNetworkOptions,
@@ -201,10 +201,11 @@ async function changeMember(
 
 export const dockerNetworkRoutes: EngineRoutes = {
   async "GET /networks"(engine, call) {
+    const patterns = readNamePatterns(call);
     const fits = compileFilters<{ Name: string; Id: string; Labels: Record<string, string> }>(
       call,
       {
-        name: ({ Name }, value) => new RegExp(value).test(Name),
+        name: ({ Name }, value) => patterns.test(value, Name),
         id: ({ Id }, value) => Id.startsWith(value),
         label: ({ Labels }, value) => labelFilter(value)(Labels),
         driver: (_network, value) => value === COMMON.Driver,

@@ -8,7 +8,7 @@ import { describeAnonymousVolume } from "../options/container-mounts.ts";
 import { OWNER } from "../containers/containers.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "../protocol/errors.ts";
-import { compileFilters, isTrue } from "../protocol/filters.ts";
+import { compileFilters, isTrue, readNamePatterns } from "../protocol/filters.ts";
 import { toDockerId } from "../protocol/ids.ts";
 
 const pairs = z.record(z.string(), z.string());
@@ -83,8 +83,9 @@ async function remove(engine: Engine, name: string): Promise<void> {
 
 export const volumeRoutes: EngineRoutes = {
   async "GET /volumes"(engine, call) {
+    const patterns = readNamePatterns(call);
     const fits = compileFilters<VolumeInfo & { isUnused: boolean }>(call, {
-      name: ({ name }, value) => new RegExp(value).test(name),
+      name: ({ name }, value) => patterns.test(value, name),
       label: ({ labels }, value) => labelFilter(value)(labels),
       driver: (_volume, value) => value === "local",
       dangling: ({ isUnused }, value) => isUnused === isTrue(value),

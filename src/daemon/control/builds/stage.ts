@@ -104,7 +104,13 @@ export class Stage {
     this.#input = input;
     const context = initialStepContext(parent.image);
     const contexts = [context];
-    for (const step of steps) contexts.push(afterStep(contexts.at(-1) ?? context, step));
+    for (const [index, step] of steps.entries()) {
+      try {
+        contexts.push(afterStep(contexts.at(-1) ?? context, step));
+      } catch (error) {
+        throw withLocation(error, input.location(index));
+      }
+    }
     this.#contexts = contexts;
     this.keys = new StageKeys({
       steps,

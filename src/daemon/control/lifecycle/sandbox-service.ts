@@ -19,6 +19,7 @@ import {
   type RunSandboxRequest,
   type SandboxService,
   type SandboxInfo,
+  assertLabelsKnown,
 } from "../../../domain/index.ts";
 import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -165,7 +166,10 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
         throw error;
       });
     },
-    fork: (id, request) => localStarts.fork(id, request),
+    async fork(id, request) {
+      assertLabelsKnown(request.labels, () => nodes.all());
+      return localStarts.fork(id, request);
+    },
     move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),
     recover: (id, request) => lostSandboxes.recover(id, request),
     setEgress(id, update, { caller }, dialect) {

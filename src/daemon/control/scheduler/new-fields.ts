@@ -7,18 +7,20 @@ import {
   isUpgraded,
   listRuleSets,
   toGuestNetwork,
+  assertLabelsKnown,
 } from "../../../domain/index.ts";
 
 export type ListMembers = () => readonly MemberRelease[];
 
 /** A sandbox may move to any member. @throws AppError upgrade_incomplete */
 export function assertFieldsKnown(
-  { hide_localhost }: RunSandboxRequest,
+  { hide_localhost, labels }: RunSandboxRequest,
   template: SandboxRequest | undefined,
   listMembers: ListMembers,
 ): void {
   if (hide_localhost !== undefined || template?.hide_localhost === true)
     assertUpgraded(listMembers(), "hiding the guest's loopback");
+  assertLabelsKnown(labels, listMembers);
 }
 
 interface RuledStart {

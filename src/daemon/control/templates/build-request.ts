@@ -35,6 +35,7 @@ import {
   withBuildNetworks,
   withWayOut,
   withoutUndefined,
+  assertLabelsKnown,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
@@ -225,6 +226,8 @@ export async function submitBuild(
 ): Promise<string> {
   const isByDefault = deps.onDemandBuilds && requested.as_image !== true;
   assertBuild({ ...(isByDefault && { on_demand: true }), ...requested });
+  for (const { image_changes } of [requested, ...Object.values(requested.variants ?? {})])
+    assertLabelsKnown(image_changes?.labels, () => deps.nodes.all());
   const resolved = withGivenImages(deps, requested, context);
   for (const { image = "scratch" } of listAllStages(resolved)) {
     if (image !== "scratch") deps.checkReference(image);

@@ -31,7 +31,7 @@ const PULLED = "pulled";
 function toRecordId(prefix: string, { project, image }: ImageName): string {
   const hash = createHash("sha256").update(image).digest("hex").slice(0, 16);
   const readable = image
-    .replace(/.*\//, "")
+    .replace(/^.*\//, "")
     .toLowerCase()
     .replaceAll(/[^\w.]/g, "-")
     .slice(0, 64);

@@ -63,7 +63,7 @@ async function checkSteps(
     other: readonly string[] = [],
   ) => {
     const used = own.find(
-      (line) => !other.includes(line) && text.includes(line.replace(/.*?=/, "")),
+      (line) => !other.includes(line) && text.includes(line.replace(/^.*?=/, "")),
     );
     if (used !== undefined)
       throw refuse(

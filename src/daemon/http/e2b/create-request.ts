@@ -11,6 +11,7 @@ import {
   sandboxTimeoutS,
   volumeMountsSchema,
   renameFields,
+  longLabelsSchema,
 } from "../../../domain/index.ts";
 import { notOffered, rejectUnknownFields } from "./body.ts";
 import { egressFieldsSchema, listOpenedHosts, toEgressRules } from "./egress.ts";
@@ -40,7 +41,7 @@ export const createSchema = z.object({
   ...sizeSchema.shape,
   templateID: z.string().min(1).max(256),
   timeout: sandboxTimeoutS.optional(),
-  metadata: z.record(z.string().max(256), z.string().max(4_096)).optional(),
+  metadata: longLabelsSchema.optional(),
   envVars: environmentSchema.optional(),
   /** The name that clients of CubeSandbox may use for `envVars`. */
   envs: environmentSchema.optional(),

@@ -10,7 +10,7 @@ import {
   renameFields,
 } from "../../../domain/index.ts";
 import { invalidFields, json } from "../kit/response.ts";
-import { readBodyText } from "../kit/body.ts";
+import { readBodyText, parseJson } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { callContext } from "../v1/templates.ts";
 import { readE2bBody, notOffered } from "./body.ts";
@@ -58,7 +58,7 @@ const OWN_FIELDS = ["image", "writableLayerSize", "exposedPorts", "instanceType"
 /** Reports whether the body is that of a client of CubeSandbox. */
 export async function isCubeCreate(c: AppContext): Promise<boolean> {
   try {
-    const body = JSON.parse(await readBodyText(c)) as unknown;
+    const body = parseJson(await readBodyText(c));
     return typeof body === "object" && body !== null && OWN_FIELDS.some((name) => name in body);
   } catch {
     // The handler that validates the body reports the error.

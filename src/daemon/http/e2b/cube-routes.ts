@@ -3,9 +3,9 @@
  * address of E2B's API.
  */
 import { z } from "zod";
-import { AppError, isAppError, type JobInfo, type Services } from "../../../domain/index.ts";
+import { isAppError, type JobInfo, type Services } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { readBodyText } from "../kit/body.ts";
+import { readBodyText, parseJson } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
@@ -60,7 +60,7 @@ const redoSchema = z.looseObject({
  */
 async function redo({ services }: E2bDeps, c: AppContext): Promise<Response> {
   const text = await readBodyText(c);
-  const body = redoSchema.safeParse(text.trim() === "" ? {} : parsed(text));
+  const body = redoSchema.safeParse(text.trim() === "" ? {} : parseJson(text));
   if (!body.success) throw notOffered("nodes", "must be a list of node ids or addresses");
   const { distribution_scope, nodes, failed_only, failedOnly, dockerfile } = body.data;
   if (dockerfile) throw notOffered("dockerfile", "is not built here: use templatecenter tpl build");
@@ -72,14 +72,6 @@ async function redo({ services }: E2bDeps, c: AppContext): Promise<Response> {
   };
   const { template_id } = findTemplate(services, param(c));
   return json(cubeJob(await services.templates.redo(template_id, request, callContext(c))), 202);
-}
-
-function parsed(text: string): unknown {
-  try {
-    return JSON.parse(text) as unknown;
-  } catch {
-    throw new AppError("invalid_request", "the body is not well-formed JSON");
-  }
 }
 
 const rebuild: E2bRoute = {

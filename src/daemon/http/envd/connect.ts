@@ -7,7 +7,7 @@ import type { Readable } from "node:stream";
 import { promisify } from "node:util";
 import { gunzip } from "node:zlib";
 import { z, type ZodType } from "zod";
-import type { Clock } from "../../../domain/index.ts";
+import { type Clock, LIMITS, TOO_DEEP_DETAIL, isTooDeep } from "../../../domain/index.ts";
 import { HEAD_BYTES, toFrame } from "../../../formats/envd/connect-frame.ts";
 import type { LentConnection } from "../../../system/threads/lent-connection.ts";
 import { lendConnection, mayLend } from "../kit/lend-connection.ts";
@@ -16,7 +16,7 @@ import { SAFE_HEADERS } from "./responses.ts";
 import { RpcError, toRpcError } from "./errors.ts";
 import { formatProblems, toFieldProblem } from "../../../domain/index.ts";
 
-const MESSAGE_BYTES = 16 * 1_048_576;
+const MESSAGE_BYTES = LIMITS.commandBodyBytes;
 const FLAG = { compressed: 1, end: 2 } as const;
 const STREAM = "application/connect+json";
 const UNARY = "application/json";
@@ -30,11 +30,14 @@ async function decode(bytes: Buffer, encoding: string | undefined): Promise<unkn
   if (encoding !== undefined && encoding !== "identity") {
     if (encoding !== "gzip") throw new RpcError("unimplemented", `unknown encoding ${encoding}`);
     plain = await unzip(bytes, { maxOutputLength: MESSAGE_BYTES }).catch(() => {
-      throw new RpcError("invalid_argument", "a message is not gzip, or too large");
+      const text = `a message is not gzip, or is over ${MESSAGE_BYTES / 1_048_576} MiB`;
+      throw new RpcError("invalid_argument", text);
     });
   }
+  const json = plain.toString();
+  if (isTooDeep(json)) throw new RpcError("invalid_argument", `a message ${TOO_DEEP_DETAIL}`);
   try {
-    return plain.length === 0 ? {} : JSON.parse(plain.toString());
+    return json === "" ? {} : JSON.parse(json);
   } catch {
     throw new RpcError("invalid_argument", "a message is not JSON");
   }

@@ -1,7 +1,7 @@
 /** Reads request bodies: limits their size, parses JSON, and validates it once. */
 import type { Readable } from "node:stream";
 import type { ZodType, output } from "zod";
-import { AppError, decodeText, isTooDeep, JSON_LEVELS, LIMITS } from "../../../domain/index.ts";
+import { AppError, decodeText, isTooDeep, TOO_DEEP_DETAIL, LIMITS } from "../../../domain/index.ts";
 import { invalidFields } from "./response.ts";
 import type { AppContext } from "./ports.ts";
 import { isChange, routePolicy } from "./route-table.ts";
@@ -113,12 +113,13 @@ export function parseBody<B extends ZodType>(text: string, schema: B): output<B>
   return parsed.data;
 }
 
-function parseJson(text: string): unknown {
+/** @throws AppError invalid_request */
+export function parseJson(text: string): unknown {
   const reject = (detail: string) =>
     new AppError("invalid_request", `the body ${detail}`, {
       meta: { errors: [{ pointer: "", detail }] },
     });
-  if (isTooDeep(text)) throw reject(`has more than ${JSON_LEVELS} levels of objects and arrays`);
+  if (isTooDeep(text)) throw reject(TOO_DEEP_DETAIL);
   try {
     return JSON.parse(text) as unknown;
   } catch (error) {

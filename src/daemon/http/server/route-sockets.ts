@@ -71,7 +71,8 @@ export function createRouteSockets(findPolicy: FindPolicy, clock: Clock): RouteS
       done(!isForeignOrigin(headers.origin, headers.host), 403),
   });
   const isHandshake = ({ url = "", headers }: IncomingMessage): boolean => {
-    const protocols = headers["sec-websocket-protocol"]?.split(/\s*,\s*/) ?? [];
+    const protocols =
+      headers["sec-websocket-protocol"]?.split(",").map((name) => name.trim()) ?? [];
     if (!protocols.includes(BODY_PROTOCOL) || !headers.host || !url.startsWith("/")) return false;
     // The application resolves dot segments, which could lead to another route.
     const { pathname } = new URL(`http://localhost${url}`);

@@ -15,7 +15,7 @@ export function formatHttpRule(rule: HttpRule): string {
 const METHODS = /^[a-z,-]+$/i;
 const TARGET = /^(?:([a-z]+):\/\/)?([^/]*)(\/.*)?$/i;
 /** Neither a URL, nor a domain with a port. */
-const HEADER = /^(?![^\s:]*\.[^\s:]*:\d)([^\s:]+):(?!\/\/) *(.*)$/s;
+const HEADER = /^(?![^\s:.]*\.[^\s:]*:\d)([^\s:]+):(?!\/\/) *(.*)$/s;
 const HOST_WITH_PORT = /^[^\s:]+:\d{1,5}([/\s]|$)/;
 
 const refuse = (detail: string) => new AppError("invalid_request", detail);

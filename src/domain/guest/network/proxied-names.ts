@@ -16,7 +16,7 @@ export const LOCAL_DOMAINS = [
 
 /** A proxy would look the other names up in its own network. */
 export const mayBePublicName = (name: string): boolean =>
-  isDomain(name) && name.includes(".") && !LOCAL_DOMAINS.includes(name.replace(/.*\./, ""));
+  isDomain(name) && name.includes(".") && !LOCAL_DOMAINS.includes(name.replace(/^.*\./, ""));
 
 function parseException(entry: string): { host: string; port?: number } {
   const [, bracketed, plain, port] = /^(?:\[(.+)\]|([^:]+))(?::(\d+))?$/.exec(entry) ?? [];

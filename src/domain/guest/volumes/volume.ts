@@ -47,7 +47,7 @@ const isMountPath = (path: string): boolean =>
 const mountPathSchema = z
   .string()
   .max(1_024)
-  .overwrite((path) => path.replace(/(.)\/+$/, "$1"))
+  .overwrite((path) => path.replace(/(^\/|[^/])\/+$/, "$1"))
   .refine(isMountPath, "must be an absolute folder such as /data, outside of /proc, /sys and /dev");
 
 export const volumeMountSchema = z.strictObject({

@@ -46,3 +46,8 @@ test.each([
 ])("in %j, replacing %j by %j is refused", (file, before, after, why) => {
   expect(() => edit(file, before, after)).toThrow(why);
 });
+
+test("an edit whose matches multiply its new text is refused", () => {
+  const [file, after] = ["a".repeat(100_000), "b".repeat(100_000)];
+  expect(() => edit(file, "a", after, { replacesAll: true })).toThrow("the limit of 16 MiB");
+});

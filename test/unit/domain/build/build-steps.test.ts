@@ -16,6 +16,7 @@ import {
   toImageRequest,
   type ArchiveEntry,
   type ImageConfig,
+  type StepContext,
 } from "../../../../src/domain/index.ts";
 
 const image: ImageConfig = {
@@ -182,4 +183,13 @@ describe("stages", () => {
   ])("%j is refused", (stage, why) => {
     expect(() => assertBuild(request(stage))).toThrow(why);
   });
+});
+
+test("the steps of a program's request have the limits of a Dockerfile's variables", () => {
+  const set = (context: StepContext, ...values: [string, string][]) =>
+    afterStep(context, { type: "env", values });
+  const large = set(initialStepContext(image), ["A", "x".repeat(100_000)]);
+  expect(() => set(large, ["A", "$A$A"])).toThrow("the variable A has 200002 bytes");
+  const copies = Array<[string, string]>(21).fill(["B", "$A"]);
+  expect(() => set(large, ...copies)).toThrow("the limit of 2000000 characters");
 });
