@@ -41,7 +41,7 @@ test.each<[RegExp, ...Parameters<typeof send>]>([
     { "transfer-encoding": "chunked" },
   ],
   [/^400 the request body has more than 100 levels/, CREATE, DEEP],
-  [/^400 the request body .* 250000 values$/, CREATE, `{"Env":[${"1,".repeat(250_000)}1]}`],
+  [/^400 the request body .* 250000 values$/, CREATE, `{"Env":[${"[[[1]]],".repeat(62_500)}1]}`],
   [
     /^400 the header x-registry-auth .* 100 levels/,
     "/images/create?fromImage=a.invalid/a",
@@ -49,6 +49,8 @@ test.each<[RegExp, ...Parameters<typeof send>]>([
     { "x-registry-auth": btoa(DEEP) },
   ],
   [/^431 the request's URL with its headers .* 1 MiB$/, `/_ping?${"a".repeat(MIB)}`],
+  [/^400 .* whose limit is 64 KiB/, `/containers/${"a".repeat(100_000)}/json`],
+  [/^400 invalid Image: must have at most 4096/, CREATE, `{"Image":"${"a".repeat(4_097)}"}`],
   [/^400 the filters' JSON has more than 100 levels/, `/volumes?filters=${DEEP}`],
   [
     /^400 .* 1001 values, and the limit is 1000$/,

@@ -1,5 +1,5 @@
 /** Turns failed connections and error responses into AppErrors. */
-import { AppError, errorText, isAppError, isErrorCode } from "../../domain/core.ts";
+import { AppError, errorText, isAppError, isErrorCode, LIMITS } from "../../domain/core.ts";
 import { AUTHORITY_ERRORS, errorCode } from "../../system/tls-failures.ts";
 import { startCommand, REMOTE_HINT } from "./start-hint.ts";
 
@@ -46,6 +46,12 @@ function foreignError({ name }: Target, status: number): AppError {
     const hint = "remove the proxy's limit; for nginx, set client_max_body_size 0";
     const text = `the proxy at ${name} refuses a request of this size`;
     return new AppError("payload_too_large", text, { meta: { hint } });
+  }
+  if (status === 431) {
+    const text = `the request's URL with its headers is too large for ${name}, whose limit is ${LIMITS.headerBytes / 1024} KiB unless a proxy has a lower one`;
+    return new AppError("invalid_request", text, {
+      meta: { hint: "use shorter names, or fewer filters" },
+    });
   }
   return new AppError("internal", `the server returned ${status} without a known error code`, {
     meta: { hint: "another service may listen there: check --server" },

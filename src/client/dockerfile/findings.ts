@@ -1,8 +1,10 @@
 /** Collects the errors of a Dockerfile, so that all are reported at once, and enforces its limits. */
-import { AppError, BUILD_LIMITS, tooMuchToExpand } from "../../domain/core.ts";
+import { AppError, BUILD_LIMITS, tooMuchToExpand, excerpt } from "../../domain/core.ts";
 
 /** A file with more problems is probably no Dockerfile. */
 const MAX_PROBLEMS = 100;
+/** Problems quote words of any length. */
+const MAX_PROBLEM_LENGTH = 2_000;
 
 export class Findings {
   readonly file: string;
@@ -79,7 +81,11 @@ export class Findings {
   #toError(): AppError {
     const sorted = this.problems.toSorted((a, b) => a.line - b.line);
     const problems = [
-      ...new Set(sorted.map(({ line, text }) => `${this.location(line)}: ${text}`)),
+      ...new Set(
+        sorted.map(
+          ({ line, text }) => `${this.location(line)}: ${excerpt(text, MAX_PROBLEM_LENGTH)}`,
+        ),
+      ),
     ];
     return new AppError("invalid_request", problems.join("; "), { meta: { problems } });
   }

@@ -164,9 +164,9 @@ export function stageSteps(instructions: readonly Instruction[], deps: StageDeps
     } else made = HANDLERS[instruction.name]?.(instruction, deps) ?? [];
     const text = instructionLabel(instruction);
     deps.findings.checkStepCount(instruction.line, steps.length + made.length);
+    // Each RUN, and each CMD without a step, repeats the words of SHELL.
+    deps.findings.spend(instruction.line, JSON.stringify(made).length + deps.scope.shell.length);
     for (const step of made) {
-      // Each RUN repeats the words of SHELL.
-      deps.findings.spend(instruction.line, JSON.stringify(step).length);
       steps.push(step);
       labels.push(text);
     }

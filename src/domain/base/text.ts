@@ -109,13 +109,15 @@ export function isTooDeep(text: string, max = JSON_LEVELS): boolean {
   return false;
 }
 
-/** Counts the members and items of JSON by their commas, without parsing it. */
+/** Counts the members and items of JSON, without parsing it. */
 export function countJsonValues(text: string): number {
   let count = 1;
   for (let at = 0; at < text.length; at++) {
     const code = text.charCodeAt(at);
     if (code === QUOTE) at = findStringEnd(text, at);
     else if (code === 0x2c) count++;
+    // The first item has no comma. In ASCII, a closing bracket comes two after its opening one.
+    else if ((code === 0x5b || code === 0x7b) && text.charCodeAt(at + 1) !== code + 2) count++;
   }
   return count;
 }
@@ -136,9 +138,9 @@ function isEscaped(text: string, at: number): boolean {
   return (at - first) % 2 === 1;
 }
 
-/** Shortens a text that an error quotes. */
-export const excerpt = (text: string): string =>
-  text.length <= 200 ? text : `${text.slice(0, 200)}…`;
+/** Leaves out the middle of a long text in an error. */
+export const excerpt = (text: string, max = 200): string =>
+  text.length <= max ? text : `${text.slice(0, max / 2)}…${text.slice(-max / 2)}`;
 
 /** Quotes one word of a POSIX shell command if necessary. */
 export { quote as shellWord } from "shlex";

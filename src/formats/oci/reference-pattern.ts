@@ -1,11 +1,13 @@
 /** The patterns of docker's filter `reference`, such as `web`, `we*` and `team/*:1.?`. */
 import { AppError, parseCopyPattern, assertPatternLength } from "../../domain/core.ts";
-import { toRepository } from "./reference.ts";
 
 /** Takes a reference with or without the default registry. */
 export type ReferencePattern = (reference: string) => boolean;
 
 const shorten = (reference: string): string => reference.replace(/^docker\.io\/(library\/)?/, "");
+
+/** Removes the tag and the digest from a text that may be no valid reference. */
+export const toRepository = (text: string): string => text.replace(/(:[^/:@]+)?(@.*)?$/s, "");
 
 /**
  * A pattern matches the whole reference, or its repository. No wildcard matches a slash.

@@ -35,7 +35,7 @@ const TAG = /^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$/;
 const HOST_NAME = /^[A-Za-z0-9](?:[A-Za-z0-9.-]*[A-Za-z0-9])?(?::(\d{1,5}))?$/;
 const HOST_IPV6 = /^\[[0-9A-Fa-f:.]+\](?::(\d{1,5}))?$/;
 const REGISTRY_ALPHABET = /^[A-Za-z0-9._:/@[\]-]+$/;
-const MAX_LENGTH = 4096;
+export const MAX_REFERENCE_LENGTH = 4096;
 const MAX_REPOSITORY_LENGTH = 255;
 
 // Never quotes the input, because people paste references with passwords.
@@ -48,7 +48,8 @@ const invalid = (detail: string): AppError =>
 export function parseReference(input: string): ImageReference {
   const text = input.trim();
   if (text === "") throw invalid("it is empty");
-  if (text.length > MAX_LENGTH) throw invalid(`it is longer than ${MAX_LENGTH} characters`);
+  if (text.length > MAX_REFERENCE_LENGTH)
+    throw invalid(`it is longer than ${MAX_REFERENCE_LENGTH} characters`);
   if (text.startsWith("-")) throw invalid("it begins with a hyphen");
   if (/^(?:\.\.?|~)?(?:\/|$)/.test(text))
     throw invalid(
@@ -174,6 +175,3 @@ function canonical(text: string): string {
 /** Host of the registry's API. Docker Hub's API has a different host name. */
 export const apiHost = (reference: RegistryReference): string =>
   reference.host === "docker.io" ? "registry-1.docker.io" : reference.host;
-
-/** Removes the tag and the digest from a text that may be no valid reference. */
-export const toRepository = (text: string): string => text.replace(/(:[^/:@]+)?(@.*)?$/s, "");

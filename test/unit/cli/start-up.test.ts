@@ -6,8 +6,8 @@ import { expect, test } from "vitest";
 const source = join(import.meta.dirname, "../../../src");
 const STATIC_IMPORT = /^(?:import|export) (?!type )[^;]*? from "([^"]+)";/gm;
 
-test("the executable starts without schemas, the service and the work of large commands", () => {
-  const files = new Set([join(source, "cli/main.ts")]);
+function listImports(entry: string) {
+  const files = new Set([join(source, entry)]);
   const packages = new Set<string>();
   for (const file of files) {
     for (const [, name = ""] of readFileSync(file, "utf8").matchAll(STATIC_IMPORT)) {
@@ -15,6 +15,15 @@ test("the executable starts without schemas, the service and the work of large c
       else if (!name.startsWith("node:")) packages.add(name);
     }
   }
+  return { files, packages };
+}
+
+test("a list loads no schemas", () => {
+  expect(listImports("cli/lists/views.ts").packages).not.toContain("zod");
+});
+
+test("the executable starts without schemas, the service and the work of large commands", () => {
+  const { files, packages } = listImports("cli/main.ts");
   expect([...packages].sort()).toEqual([
     "commander",
     "eventsource-parser",

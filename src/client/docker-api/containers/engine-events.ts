@@ -13,7 +13,7 @@ import { getNetworkMode } from "./description-defaults.ts";
 import { listUserNetworks } from "../options/default-bridge.ts";
 import { toDockerId, toImageId } from "../protocol/ids.ts";
 import { toMounts } from "./container-views.ts";
-import { toRepository } from "../../../formats/oci/reference.ts";
+import { toRepository } from "../../../formats/oci/reference-pattern.ts";
 
 const MAX_EVENTS_KEPT = 1_000;
 

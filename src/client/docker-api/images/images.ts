@@ -14,7 +14,7 @@ import {
   toDockerHealthCheck,
   toPartedImage,
 } from "../../../domain/index.ts";
-import { isSameName, toRepository } from "../../../formats/oci/reference.ts";
+import { isSameName } from "../../../formats/oci/reference.ts";
 import type { Client } from "../../api/client.ts";
 import { requireReady } from "../../api/job-follow.ts";
 import { watchJob } from "../../api/job-watch.ts";
@@ -27,6 +27,7 @@ import type { Exchange, Query } from "../protocol/exchange.ts";
 import { parseFields } from "../protocol/field-names.ts";
 import { fromDockerId, toImageId } from "../protocol/ids.ts";
 import { toKeys } from "../options/sandbox-request.ts";
+import { toRepository } from "../../../formats/oci/reference-pattern.ts";
 
 export const shortName = (reference: string): string =>
   reference.replace(/^docker\.io\/(library\/)?/, "");

@@ -6,6 +6,7 @@ import { parseLink } from "../../sandboxes/docker-values.ts";
 import { DockerError } from "../protocol/errors.ts";
 import { fromDockerId } from "../protocol/ids.ts";
 import { checkLogOptions } from "./log-options.ts";
+import { MAX_REFERENCE_LENGTH } from "../../../formats/oci/reference.ts";
 
 const text = z.string();
 const texts = z.array(text);
@@ -138,7 +139,7 @@ export const containerConfigSchema = z
     platform: text,
   })
   .partial()
-  .extend({ Image: text.min(1), HostConfig: hostSchema.default({}) });
+  .extend({ Image: text.min(1).max(MAX_REFERENCE_LENGTH), HostConfig: hostSchema.default({}) });
 export type ContainerConfig = z.infer<typeof containerConfigSchema>;
 
 /** They protect or divide the host's kernel, which a guest does not share. */

@@ -7,16 +7,17 @@ type Schema = z.core.$ZodType;
 const isObject = (value: unknown): value is Record<string, unknown> =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
-/** Of two spellings of a field the later one wins, but objects are merged. */
-function merge(earlier: unknown, later: unknown): unknown {
-  if (!isObject(earlier) || !isObject(later)) return later;
-  return collect([...Object.entries(earlier), ...Object.entries(later)]);
+/** Of several spellings of a field the last one wins, but objects that follow each other merge. */
+function merge(values: readonly unknown[]): unknown {
+  const objects = values.slice(values.findLastIndex((value) => !isObject(value)) + 1) as object[];
+  return objects.length < 2 ? values.at(-1) : collect(objects.flatMap(Object.entries));
 }
 
+/** Merges all spellings at once, because merging them in pairs takes quadratic time. */
 function collect(entries: readonly (readonly [string, unknown])[]): object {
-  const fields = new Map<string, unknown>();
-  for (const [name, value] of entries) fields.set(name, merge(fields.get(name), value));
-  return Object.fromEntries(fields);
+  const fields = new Map<string, unknown[]>();
+  for (const [name, value] of entries) fields.getOrInsert(name, []).push(value);
+  return Object.fromEntries(Array.from(fields, ([name, values]) => [name, merge(values)]));
 }
 
 const fieldsBySchema = new WeakMap<z.ZodObject, Map<string, [string, Schema]>>();

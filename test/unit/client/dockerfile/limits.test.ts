@@ -60,7 +60,7 @@ test.each([
   [
     "a long name",
     `FROM a\nLABEL ${"n".repeat(257)}=1`,
-    /^Dockerfile:2: the name of the label n+… .* 256$/,
+    /^Dockerfile:2: the name of the label n+…n+ .* 256$/,
   ],
   [
     "1,001 labels",
@@ -101,6 +101,11 @@ test.each([
     "many large words",
     LARGE + "LABEL a=$A\n".repeat(1_000),
     /^Dockerfile:\d+: the file .* 20000000 characters/,
+  ],
+  [
+    "a repeated shell",
+    `FROM a\nSHELL [${'"a",'.repeat(100_000)}"a"]\n${"CMD a\n".repeat(1_000)}`,
+    /the file .* 20000000/,
   ],
   [
     "repeated ranges",

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { z } from "zod";
 import {
   checkOptions,
   containerConfigSchema,
@@ -51,4 +52,14 @@ test("options in another case get the same warnings and refusals", () => {
   expect(() => check({ readonlypaths: ["/proc/sys", "/work"] })).toThrow('the path "/work"');
   expect(() => check({ networkmode: "host" })).toThrow("the network host");
   expect(() => check({ pidmode: "container:other" })).toThrow("pidmode");
+});
+
+test("thousands of spellings of one field are merged", () => {
+  const name = "networkingconfig";
+  const spell = (bits: number) =>
+    name.replaceAll(/./g, (char, at: number) => ((bits >> at) & 1 ? char.toUpperCase() : char));
+  const given = Array.from({ length: 30_000 }, (_, index) => [spell(index), { [`k${index}`]: 1 }]);
+  const schema = z.object({ [name]: z.record(z.string(), z.number()) });
+  const merged = parseFields(schema, JSON.stringify(Object.fromEntries(given)));
+  expect(Object.keys(merged[name])).toHaveLength(30_000);
 });
