@@ -5,6 +5,8 @@
  * that a crash could undo (except writes with `sync: false`).
  */
 import {
+  type CatalogListener,
+  CatalogIndexes,
   AppError,
   CLUSTER,
   errorText,
@@ -120,7 +122,8 @@ class LevelCatalog implements OpenedCatalog {
   readonly #options: CatalogOptions;
   readonly #degraded: Degraded;
   readonly #writer = new GroupWriter<Submission, readonly Entry[]>((group) => this.#commit(group));
-  readonly #listeners = new Set<(entry: Entry) => void>();
+  readonly #listeners = new Set<CatalogListener>();
+  readonly #indexes = new CatalogIndexes();
   #held: HeldEntries;
   #sequence: number;
   /** The feed is complete up to here; `#sequence` runs ahead of it while a batch is written. */
@@ -164,6 +167,8 @@ class LevelCatalog implements OpenedCatalog {
     return this.#held.list(kind, options) as Iterable<Entry<K>>;
   }
 
+  index: Catalog["index"] = (rule, view = this) => this.#indexes.get(rule, view);
+
   async merge(
     entries: readonly Entry[],
     options: { local?: readonly LocalWrite[]; sync?: boolean } = {},
@@ -197,7 +202,7 @@ class LevelCatalog implements OpenedCatalog {
     return found;
   }
 
-  subscribe(listener: (entry: Entry) => void): () => void {
+  subscribe(listener: CatalogListener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -305,8 +310,9 @@ class LevelCatalog implements OpenedCatalog {
   async #commit(group: readonly Submission[]): Promise<readonly (readonly Entry[])[]> {
     this.#degraded.assertWritable();
     const changed = new Map<string, Held>();
+    const replaced = new Map<Entry, Entry | undefined>();
     const results = group.map(({ entries }) =>
-      entries.filter((entry) => this.#take(entry, changed)),
+      entries.filter((entry) => this.#take(entry, changed, replaced)),
     );
     const operations = [...changed.values()].flatMap((held) =>
       changeOperations(held, this.#held.get(held.entry)?.sequence),
@@ -331,16 +337,22 @@ class LevelCatalog implements OpenedCatalog {
       this.#visibleSequence = held.sequence;
     }
     for (const address of purged) this.#held.delete(address);
+    this.#indexes.update([...replaced.keys(), ...purged]);
     this.#writes += group.length;
-    for (const entry of results.flat()) this.#notify(entry);
+    for (const [entry, previous] of replaced) this.#notify(entry, previous);
     return results;
   }
 
   /** Adds the entry to the group's changes if it supersedes the current one. */
-  #take(entry: Entry, changed: Map<string, Held>): boolean {
+  #take(
+    entry: Entry,
+    changed: Map<string, Held>,
+    replaced: Map<Entry, Entry | undefined>,
+  ): boolean {
     const key = entryKey(entry);
     const current = changed.get(key) ?? this.#held.get(entry);
     if (!supersedes(entry, current?.entry)) return false;
+    replaced.set(entry, current?.entry);
     // Moves it to the end: the map's order is the order of the sequences.
     changed.delete(key);
     changed.set(key, { entry, sequence: ++this.#sequence });
@@ -369,10 +381,10 @@ class LevelCatalog implements OpenedCatalog {
     this.#unflushed = !flush;
   }
 
-  #notify(entry: Entry): void {
+  #notify(entry: Entry, previous: Entry | undefined): void {
     for (const listener of this.#listeners) {
       try {
-        listener(entry);
+        listener(entry, previous);
       } catch (error) {
         this.#options.log.error("a listener for catalog changes failed", {
           entry: `${entry.kind}/${entry.id}`,
@@ -404,10 +416,12 @@ class LevelCatalog implements OpenedCatalog {
       sync: true,
     });
     for (const held of restored) loaded.held.set(held);
+    const before = this.#held;
     this.#held = loaded.held;
+    this.#indexes.clear();
     this.#visibleSequence = this.#sequence;
     this.#unflushed = false;
-    for (const entry of gained) this.#notify(entry);
+    for (const entry of gained) this.#notify(entry, before.get(entry)?.entry);
   }
 
   /** Lists the entries of `one` that supersede the other's. Nothing is written meanwhile. */

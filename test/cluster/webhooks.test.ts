@@ -76,6 +76,25 @@ describe("a webhook of a cluster", () => {
     expect(receiver.taken("sb-one")).toHaveLength(1);
   });
 
+  it("is one of at most 16, also when requests come through all nodes at once", async () => {
+    const create = (_: unknown, at: number) =>
+      node(NAMES[at % 3]!).request("POST", "/v1/webhooks", {
+        name: `more-${at}`,
+        url: receiver.url,
+        events: ["sandbox.paused"],
+      });
+    const responses = await Promise.all(Array.from({ length: 30 }, create));
+    const made = responses.filter(({ status }) => status === 201);
+    expect(made).toHaveLength(15);
+    const refusals = responses
+      .filter(({ status }) => status !== 201)
+      .map(({ body }) => body["detail"]);
+    expect(new Set(refusals)).toEqual(new Set(["the operator may have 16 webhooks; it has 16"]));
+    for (const { body } of made)
+      await node("a").request("DELETE", `/v1/webhooks/${String(body["name"])}`);
+    for (const name of NAMES) await waitFor(name, () => isSettled(node(name)));
+  });
+
   it("gets a template's events in order when its leader dies while they wait", async () => {
     await writeFile(join(dir, "gate"), "");
     receiver.respond = (_event, response) => {

@@ -3,6 +3,8 @@
  * their flush has ended. A crash loses the others. A full disk refuses writes for a while.
  */
 import {
+  type CatalogListener,
+  CatalogIndexes,
   AppError,
   StatusCounts,
   supersedes,
@@ -100,7 +102,8 @@ class SimulatedCatalog implements Catalog {
   readonly #local: Map<string, unknown>;
   /** Live entries of a kind, sorted; cached until one of them changes. */
   readonly #lists = new Map<EntryKind, readonly Entry[]>();
-  readonly #listeners = new Set<(entry: Entry) => void>();
+  readonly #listeners = new Set<CatalogListener>();
+  readonly #indexes = new CatalogIndexes();
   readonly #incarnation: number;
   #unflushed: Write[] = [];
   #tail: Promise<void> = Promise.resolve();
@@ -136,6 +139,11 @@ class SimulatedCatalog implements Catalog {
     }
   }
 
+  index: Catalog["index"] = (rule, view = this) => {
+    this.#host.world.turn();
+    return this.#indexes.get(rule, view);
+  };
+
   #listEntries(kind: EntryKind): readonly Entry[] {
     return [...this.#entries.values()]
       .map(({ entry }) => entry)
@@ -156,14 +164,19 @@ class SimulatedCatalog implements Catalog {
       this.#assertWritable();
       this.#unflushed.push(write);
       if (options.sync !== false) await this.#flush();
-      for (const entry of write.entries) if (this.#take(entry)) applied.push(entry);
+      const replaced = new Map<Entry, Entry | undefined>();
+      for (const entry of write.entries) {
+        replaced.set(entry, this.#entries.get(entryKey(entry))?.entry);
+        if (this.#take(entry)) applied.push(entry);
+      }
+      this.#indexes.update(applied);
       for (const { table, key, value } of write.local) {
         if (value === undefined) this.#local.delete(rowKey(table, key));
         else this.#local.set(rowKey(table, key), value);
       }
       for (const entry of applied) {
         this.#onMerge(this.#host.name, entry);
-        for (const listener of [...this.#listeners]) listener(entry);
+        for (const listener of [...this.#listeners]) listener(entry, replaced.get(entry));
       }
     });
     this.#tail = done.catch(() => undefined);
@@ -191,6 +204,7 @@ class SimulatedCatalog implements Catalog {
         this.#lists.delete(one.kind);
         if (held?.entry.value === undefined) this.#host.world.count("purged tombstones");
       }
+      this.#indexes.update(gone);
       for (const { table, key } of local) this.#local.delete(rowKey(table, key));
     });
     this.#tail = done.catch(() => undefined);
@@ -204,7 +218,7 @@ class SimulatedCatalog implements Catalog {
       .slice(0, limit);
   }
 
-  subscribe(listener: (entry: Entry) => void): () => void {
+  subscribe(listener: CatalogListener): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }

@@ -21,8 +21,10 @@ import { returns } from "./fleet/returns.ts";
 import { createFleetScenario } from "./fleet/scenario.ts";
 import { successors } from "./fleet/successors.ts";
 import { formation, founding } from "./formation/scenario.ts";
+import { simulateGrowth } from "./growth.ts";
 import { simulateHeldNames } from "./held-names.ts";
 import { simulateJobs } from "./jobs/each-step.ts";
+import { simulateLimits } from "./limits.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
   NAMES,
@@ -530,6 +532,8 @@ export async function simulate(name: string, seed: number): Promise<Outcome> {
   const [group, kind] = name.split("/");
   if (group === "starts") return simulateStarts(kind, seed);
   if (group === "start-conflicts") return simulateConflicts(kind, seed);
+  if (group === "growth") return simulateGrowth(kind, seed);
+  if (group === "limits") return simulateLimits(kind, seed);
   if (group === "jobs") return simulateJobs(kind, seed);
   if (group === "held-names") return simulateHeldNames(kind, seed);
   if (group === "suspension") return simulateSuspensions(kind, seed);

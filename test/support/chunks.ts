@@ -7,6 +7,7 @@ import { ChunkImages, PackCache, PackStore } from "../../src/storage/index.ts";
 import { listStoredChunks } from "./packs.ts";
 import { recordedLog } from "./storage.ts";
 import type { SwarmNet, SwarmNode } from "./swarm.ts";
+import { indexLists } from "./records.ts";
 
 export const MIB = 1024 * 1024;
 
@@ -46,7 +47,7 @@ export async function openChunkNode(
     cache,
     images,
     prepared: (await images.list()).filter((one) => one.isPrepared).map((one) => one.digest),
-    records: { list: () => artifacts } as never,
+    records: { index: indexLists(() => artifacts) },
     pins: {
       refresh: () => Promise.resolve(),
       whyBytes: (digest) => (pinned.has(digest) ? "a sandbox uses it" : undefined),

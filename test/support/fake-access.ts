@@ -73,6 +73,7 @@ export const fakeAccessTokens = (
     items: [anAccessToken(), anAccessToken({ token_id: "00", name: "old", state: "revoked" })],
     required: true,
   }),
+  findId: (name) => (name === anAccessToken().name ? anAccessToken().token_id : undefined),
   async create(request, context) {
     enter("createAccessToken", request, context);
     const { role, name = "token-1", templates } = request;

@@ -8,6 +8,8 @@ import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import {
+  CLUSTER,
+  CONFIG_ID,
   type Catalog,
   type Clock,
   type GuestNetworkMode,
@@ -59,11 +61,9 @@ export function guestNetworkMode(config: Config): GuestNetworkMode {
 export const isolatesGuests = (config: Config): boolean => guestNetworkMode(config) === "isolated";
 
 /** Lists the addresses and names under which members, this node included, are reached. */
-function listMemberHosts(catalog: Pick<Catalog, "list">, config: Config): string[] {
+function listMemberHosts(catalog: Pick<Catalog, "get" | "list">, config: Config): string[] {
   const nodes = [...catalog.list("node")].flatMap(({ value }) => value ?? []);
-  const members = [...catalog.list("cluster")].flatMap(({ value }) =>
-    Object.values(value?.members ?? {}),
-  );
+  const members = Object.values(catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value?.members ?? {});
   const multiaddrs = [
     ...config.p2p_announce,
     ...members.flatMap(({ addresses }) => addresses),
@@ -77,7 +77,7 @@ function listMemberHosts(catalog: Pick<Catalog, "list">, config: Config): string
 
 export interface NodeNetworkDeps {
   readonly config: Config;
-  readonly catalog: Pick<Catalog, "list" | "subscribe">;
+  readonly catalog: Pick<Catalog, "get" | "list" | "subscribe">;
   readonly clock: Clock;
   readonly queues: WorkQueues;
 }
@@ -116,8 +116,8 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
   async start(): Promise<void> {
     const { catalog, clock, queues } = this.#deps;
     if (this.#network.mode !== "internet") return;
-    this.#unsubscribe = catalog.subscribe(({ kind }) => {
-      if (kind === "cluster") void this.#refresh();
+    this.#unsubscribe = catalog.subscribe(({ kind, id }) => {
+      if (kind === "cluster" && id === CONFIG_ID) void this.#refresh();
     });
     // A slow lookup must not delay the next reading of the interfaces.
     this.#stopRefreshes = queues.every("host-addresses", INTERFACES_MS, () => void this.#refresh());

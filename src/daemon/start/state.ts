@@ -103,6 +103,7 @@ import { listOwnRecords } from "../control/cluster/own-records.ts";
 import { ImageDamage } from "../control/artifacts/image-damage.ts";
 import type { UpperLayers } from "./upper-layers.ts";
 import { ProjectSuspensions } from "../control/records/project-suspensions.ts";
+import { type WithinLimit, Reservations } from "../control/records/reservations.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -171,6 +172,7 @@ export interface ClusterState {
   readonly holderRpc: HolderRpc;
   readonly spaceRpc: SpaceRpc;
   readonly accessTokens: AccessTokens;
+  readonly withinLimit: WithinLimit;
   readonly projects: Projects;
   readonly quotas: Quotas;
   readonly templateSizes: TemplateSizes;
@@ -500,12 +502,14 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     nodes,
     catchUp,
   });
+  const { withinLimit } = new Reservations({ clock, random, records, members, transport, catchUp });
   const projects = createProjects({
     clock,
     catalog,
     records,
     nodes,
     withName,
+    withinLimit,
   });
   const projectSuspensions = new ProjectSuspensions(projects);
   const accessTokens = createAccessTokens({
@@ -517,6 +521,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     projects,
     projectSuspensions,
     withName,
+    withinLimit,
   });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
@@ -575,6 +580,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     openedBucket: host.bucket,
     isInBucket,
     accessTokens,
+    withinLimit,
     projects,
     projectSuspensions,
     quotas,

@@ -1,5 +1,5 @@
 /** The part of the composition root that counts usage. */
-import { sumByProject, type UsageService } from "../../domain/index.ts";
+import { PROJECTS, sumByProject, type UsageService } from "../../domain/index.ts";
 import { Ledger } from "../control/usage/ledger.ts";
 import { UsageMeter } from "../control/usage/usage-meter.ts";
 import { createUsageReports, type UsageReports } from "../control/usage/usage-reports.ts";
@@ -81,7 +81,7 @@ export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
     async round() {
       await meter.update();
       // A cluster without projects stays silent while it is idle.
-      if (projects.list().length > 0) await reports.copy();
+      if (state.records.index(PROJECTS).count() > 0) await reports.copy();
       // A clock that jumps ahead must not age the rows.
       await ledger.trim(began.at + clock.monotonic() - began.monotonic);
     },

@@ -54,6 +54,7 @@ export async function openWebhooks(
     liveness,
     isInTouch,
     sandboxes,
+    withinLimit: state.withinLimit,
     meter: metrics.webhooks,
     assertMayCall: (owner, url) => assertMayRequest(findLimits(owner), new URL(url)),
     async post(request) {

@@ -149,7 +149,10 @@ export async function startWorkers(
     waitsForResync: true,
     retry: RETRY.bulk,
     watch: () => [
-      catalog.subscribe(({ kind, value }) => kind === "artifact" && !value && recovery.add()),
+      catalog.subscribe(({ kind, id, value }) => {
+        // Files that have lost their record get a new one.
+        if (kind === "artifact" && !value && store.find(id) !== undefined) recovery.add();
+      }),
     ],
     list: () => [""],
     run: () => artifacts.recover(),

@@ -71,6 +71,10 @@ export const LIMITS = {
   deadAccessTokenKeptMs: 30 * 24 * 60 * 60_000,
   accessTokens: 10_000,
   projects: 10_000,
+  /** Of the operator, and of each project. Every node holds all records. */
+  secrets: 1_000,
+  /** Of the operator, and of each project without `max_networks`. */
+  networks: 2_048,
   /** Rows of the audit trail that a node keeps: a few hundred MiB. */
   auditRows: 500_000,
   /** Greatest page of the audit trail: a response between nodes must fit into a frame. */

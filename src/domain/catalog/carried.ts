@@ -12,8 +12,7 @@ import type { ClusterConfig } from "../cluster/cluster.ts";
 import { OWNER_PREFIX, ownerRecordSchema, type OwnerRecord } from "../sandbox/owner-record.ts";
 import { outboxSchema, type Outbox } from "../webhook/webhook-outbox.ts";
 import { webhookSchema, type Webhook } from "../webhook/webhook.ts";
-import type { Catalog } from "./catalog.ts";
-import { CLUSTER, type Entry, type RecordValues } from "./entry.ts";
+import { CLUSTER, type Entry, type EntryReader, type RecordValues } from "./entry.ts";
 
 /** Id of the one record that names the cluster's folder in the bucket. */
 export const BUCKET_FOLDER_RECORD = "bucket-folder";
@@ -153,7 +152,7 @@ export const changeCarrier =
   };
 
 /** Lists the ids of a kind's records in order, also of those that cannot be read. */
-export function listCarriedIds(catalog: Pick<Catalog, "list">, kind: CarriedKind): string[] {
+export function listCarriedIds(catalog: Pick<EntryReader, "list">, kind: CarriedKind): string[] {
   const { prefix } = FORMS[kind];
   const ids: string[] = [];
   // An id may equal the prefix, so the list begins before the prefix.
@@ -165,9 +164,15 @@ export function listCarriedIds(catalog: Pick<Catalog, "list">, kind: CarriedKind
   return ids;
 }
 
-export const getCarried = <K extends CarriedKind>(
-  catalog: Pick<Catalog, "get">,
+/** The catalog's values never change, so each is checked against its schema only once. */
+const PARSED = new WeakMap<ClusterConfig, unknown>();
+
+export function getCarried<K extends CarriedKind>(
+  catalog: Pick<EntryReader, "get">,
   kind: K,
   id: string,
-): CarriedValues[K] | undefined =>
-  parseCarrier(kind, catalog.get(CLUSTER, "cluster", toCarrierId(kind, id))?.value);
+): CarriedValues[K] | undefined {
+  const stored = catalog.get(CLUSTER, "cluster", toCarrierId(kind, id))?.value;
+  const parsed = stored && PARSED.getOrInsertComputed(stored, () => parseCarrier(kind, stored));
+  return parsed as CarriedValues[K] | undefined;
+}

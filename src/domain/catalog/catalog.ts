@@ -1,5 +1,6 @@
 /** The port of the catalog: replicated entries and local tables. */
-import type { Entry, EntryKind } from "./entry.ts";
+import type { Entry, EntryKind, EntryReader } from "./entry.ts";
+import type { Index, IndexRule, IndexedKind, IndexedValues } from "./indexes.ts";
 import type { CountedKind, StatusCount } from "./status-counts.ts";
 
 /** A write to a local table, whose rows never leave this node. */
@@ -58,6 +59,9 @@ export interface QuarantinedRow {
   readonly text: string;
 }
 
+/** @param previous the entry that the new one has replaced */
+export type CatalogListener = (entry: Entry, previous?: Entry) => void;
+
 export interface CatalogHealth {
   readonly writable: boolean;
   /** Blank when writable. */
@@ -69,16 +73,12 @@ export interface CatalogHealth {
  * The node's copy of all replicated entries, held in memory and durable in LevelDB, and its local
  * tables. Reads are synchronous. Callers must not change the values they get.
  */
-export interface Catalog {
-  get<K extends EntryKind>(owner: string, kind: K, id: string): Entry<K> | undefined;
+export interface Catalog extends EntryReader {
   /**
-   * Live entries (no tombstones) of a kind, ordered by id, then by owner. Begins behind the id
-   * `after`, so that a later page costs no more than the first.
+   * Returns the rule's index. Only its first use reads the whole kind. Don't store the result.
+   * @param view converts the entries of this catalog before they are indexed
    */
-  list<K extends EntryKind>(
-    kind: K,
-    options?: { id?: string; owner?: string; after?: string },
-  ): Iterable<Entry<K>>;
+  index<K extends IndexedKind>(rule: IndexRule<K>, view?: EntryReader): Index<IndexedValues[K]>;
   /**
    * Applies entries that supersede the current ones, and local writes, in one durable batch.
    * Parallel calls share a sync. Returns the entries that were applied; subscribers are notified
@@ -105,7 +105,7 @@ export interface Catalog {
   ): Promise<void>;
   /** Up to `limit` tombstones with a local sequence of at most `sequence`. */
   tombstones(sequence: number, limit: number): Promise<Entry[]>;
-  subscribe(listener: (entry: Entry) => void): () => void;
+  subscribe(listener: CatalogListener): () => void;
   /** Changes after the local sequence `since`, only the latest of each entry, oldest first. */
   changes(since: number, limit: number): Promise<readonly { sequence: number; entry: Entry }[]>;
   /** The local sequence of the newest change. */

@@ -139,3 +139,16 @@ export const supersedes = (
   incoming: { readonly version: number },
   current: { readonly version: number } | undefined,
 ): boolean => current === undefined || incoming.version > current.version;
+
+/** The part of the catalog from which carried records and indexes are derived. */
+export interface EntryReader {
+  get<K extends EntryKind>(owner: string, kind: K, id: string): Entry<K> | undefined;
+  /**
+   * Live entries (no tombstones) of a kind, ordered by id, then by owner. Begins behind the id
+   * `after`, so that a later page costs no more than the first.
+   */
+  list<K extends EntryKind>(
+    kind: K,
+    options?: { id?: string; owner?: string; after?: string },
+  ): Iterable<Entry<K>>;
+}

@@ -36,7 +36,7 @@ const ARTIFACT_ANNOTATION = "cube.master.rootfs.artifact.id";
 const NAMED = new WeakMap<TemplateRecord, readonly string[]>();
 
 /** Lists the artifacts that a template uses: its own, its frozen files and its stored request's. */
-function namedArtifacts(template: TemplateRecord): readonly string[] {
+export function namedArtifacts(template: TemplateRecord): readonly string[] {
   if (template.artifact_released === true) return [];
   const known = NAMED.get(template);
   if (known !== undefined) return known;
@@ -54,14 +54,11 @@ function namedArtifacts(template: TemplateRecord): readonly string[] {
   return named;
 }
 
-/** Lists the references to one artifact. */
-export function referencesTo(
-  artifactId: string,
-  { templates, jobs }: ReferenceRecords,
-  except?: ExceptReference,
-): ArtifactReference[] {
-  const users = [...templates].filter((template) => namedArtifacts(template).includes(artifactId));
-  return referencesByArtifact({ templates: users, jobs }, except).get(artifactId) ?? [];
+/** Lists the artifacts that a job needs while it runs. */
+export function listJobArtifacts(job: JobRecord): string[] {
+  if (!isActiveJob(job) || job.artifact_released === true) return [];
+  const { artifact_id = "", artifact_ids = [] } = job;
+  return [...new Set([artifact_id, ...artifact_ids])].filter((id) => id !== "");
 }
 
 /**
@@ -94,11 +91,10 @@ export function referencesByArtifact(
     }
   }
   for (const job of jobs) {
-    const { job_id: id, status, artifact_id = "", artifact_ids = [] } = job;
-    if (id === except.jobId || !isActiveJob(job) || job.artifact_released === true) continue;
-    for (const artifactId of new Set([artifact_id, ...artifact_ids])) {
-      if (artifactId !== "") add(artifactId, { kind: "job", id, status, why: `in ${job.phase}` });
-    }
+    const { job_id: id, status } = job;
+    if (id === except.jobId) continue;
+    for (const artifactId of listJobArtifacts(job))
+      add(artifactId, { kind: "job", id, status, why: `in ${job.phase}` });
   }
   return found;
 }

@@ -7,8 +7,8 @@ import type {
 } from "../guest/network/private-network.ts";
 
 export interface NetworkService {
-  /** By name. */
-  list(): NetworkRecord[];
+  /** By name. @param project only those of this project */
+  list(project?: string): NetworkRecord[];
   /** @throws AppError network_not_found */
   get(name: string): Promise<NetworkRecord>;
   /** @throws AppError network_already_exists, quota_exceeded, no_quorum */

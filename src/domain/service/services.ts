@@ -136,7 +136,8 @@ export interface HistoryService {
 
 /** Secrets, which requests name by `[PROJECT/]NAME` or by id. No method returns a value. */
 export interface SecretService {
-  list(): readonly SecretInfo[];
+  /** @param project only those of this project */
+  list(project?: string): readonly SecretInfo[];
   /** @throws AppError secret_not_found */
   get(name: string): Promise<SecretInfo>;
   /** Lists the sandboxes of all nodes that use the secret. @throws AppError secret_not_found */
@@ -153,6 +154,8 @@ export interface SecretService {
 export interface AccessTokenService {
   /** Access tokens, newest first, without their secrets. */
   list(): AccessTokenList;
+  /** Finds the token that a revocation by this name means. */
+  findId(name: string): string | undefined;
   /**
    * Creates an access token, whose secret is only in the response.
    * @throws AppError access_token_name_taken, no_quorum
@@ -188,10 +191,17 @@ export interface RefService {
   observe(observed: ObservedRefs, context: CallContext): Promise<void>;
 }
 
+export interface TagFilter extends PageRequest {
+  /** Only this project's tags, and those of its own and of shared templates. */
+  readonly visible_to?: string | undefined;
+  /** Only tags whose bare name is this text, or continues it with a dash or a colon. */
+  readonly stem?: string | undefined;
+}
+
 /** Tags: names that point to a template, with their history. */
 export interface TagService {
   /** Ordered by name. The tag of a project is named `PROJECT/NAME`, here and in all requests. */
-  list(page?: PageRequest): Page<TagRecord>;
+  list(filter?: TagFilter): Page<TagRecord>;
   /** @throws AppError tag_not_found */
   get(name: string): TagRecord;
   /**

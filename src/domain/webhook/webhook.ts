@@ -231,8 +231,8 @@ export interface WebhookService {
   /** Shows only the latest failure of each. @param project only those of this project */
   list(project?: string): Promise<WebhookList>;
   info(name: string): Promise<WebhookInfo>;
-  /** Those that get their events in E2B's form. */
-  listE2b(): readonly E2bWebhook[];
+  /** Those that get their events in E2B's form. @param project only those of this project */
+  listE2b(project?: string): readonly E2bWebhook[];
   /**
    * The webhook belongs to the caller's project.
    * @throws AppError webhook_name_taken, invalid_request, address_not_allowed, no_quorum

@@ -5,6 +5,7 @@
  * others. Leadership moves only when its node releases it or its session is over.
  */
 import {
+  JOBS_BY_TEMPLATE,
   AppError,
   CLUSTER,
   candidateOrder,
@@ -275,11 +276,10 @@ class Leaders implements Elections {
     const { catalog } = this.#deps;
     const written = catalog.get(CLUSTER, "template", templateId)?.value?.epoch ?? 0;
     let epoch = Math.max(written, Math.floor(nowMs / 1_000));
-    // Without a tombstone there was no recent leader, so the search is skipped.
+    // Without a tombstone there was no recent leader.
     if (catalog.get(CLUSTER, "leader", templateId) === undefined) return epoch;
-    for (const { value: job } of catalog.list("job", { owner: CLUSTER })) {
-      if (job?.template_id === templateId) epoch = Math.max(epoch, job.epoch ?? 0);
-    }
+    for (const job of catalog.index(JOBS_BY_TEMPLATE).list(templateId))
+      epoch = Math.max(epoch, job.epoch ?? 0);
     return epoch;
   }
 

@@ -31,6 +31,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "audit",
   "idempotency",
   "names",
+  "limits",
   "webhooks",
   "history",
   "quotas",

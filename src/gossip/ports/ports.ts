@@ -77,6 +77,7 @@ export type Protocol =
   | "idempotency"
   /** Claims of the names of access tokens and projects. */
   | "names"
+  | "limits"
   /** What a project has, and is about to get, on a node. */
   | "quotas"
   /** How far a node is with the suspension or the resume of a project. */

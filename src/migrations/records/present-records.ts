@@ -25,32 +25,39 @@ function* upgradeEntries<K extends EntryKind>(entries: Iterable<Entry<K>>): Iter
   for (const entry of entries) yield upgradeEntry(entry);
 }
 
-/** Returns a view of the catalog whose `get`, `list` and `subscribe` have the present forms. */
-export const toPresentCatalog = (stored: Catalog): Catalog => ({
-  get(owner, kind, id) {
-    const entry = stored.get(owner, kind, id);
-    return entry && upgradeEntry(entry);
-  },
-  list(kind, options) {
-    const entries = stored.list(kind, options);
-    return hasOlderForms(kind) ? upgradeEntries(entries) : entries;
-  },
-  subscribe: (listener) => stored.subscribe((entry) => listener(upgradeEntry(entry))),
-  merge: (entries, options) => stored.merge(entries, options),
-  purge: (entries, options) => stored.purge(entries, options),
-  tombstones: (sequence, limit) => stored.tombstones(sequence, limit),
-  changes: (since, limit) => stored.changes(since, limit),
-  sequence: () => stored.sequence(),
-  countByStatus: (kind) => stored.countByStatus(kind),
-  stateHash: () => stored.stateHash(),
-  table: (name) => stored.table(name),
-  quarantinedRow: (kind, id) => stored.quarantinedRow(kind, id),
-  quarantinedRows: () => stored.quarantinedRows(),
-  dropQuarantined: (kind, id) => stored.dropQuarantined(kind, id),
-  health: () => stored.health(),
-  retryWrites: async () => stored.retryWrites?.(),
-  close: () => stored.close(),
-});
+/** Returns a view of the catalog whose `get`, `list`, `index` and `subscribe` have the present forms. */
+export function toPresentCatalog(stored: Catalog): Catalog {
+  const present: Catalog = {
+    get(owner, kind, id) {
+      const entry = stored.get(owner, kind, id);
+      return entry && upgradeEntry(entry);
+    },
+    list(kind, options) {
+      const entries = stored.list(kind, options);
+      return hasOlderForms(kind) ? upgradeEntries(entries) : entries;
+    },
+    index: (rule, view = present) => stored.index(rule, view),
+    subscribe: (listener) =>
+      stored.subscribe((entry, previous) =>
+        listener(upgradeEntry(entry), previous && upgradeEntry(previous)),
+      ),
+    merge: (entries, options) => stored.merge(entries, options),
+    purge: (entries, options) => stored.purge(entries, options),
+    tombstones: (sequence, limit) => stored.tombstones(sequence, limit),
+    changes: (since, limit) => stored.changes(since, limit),
+    sequence: () => stored.sequence(),
+    countByStatus: (kind) => stored.countByStatus(kind),
+    stateHash: () => stored.stateHash(),
+    table: (name) => stored.table(name),
+    quarantinedRow: (kind, id) => stored.quarantinedRow(kind, id),
+    quarantinedRows: () => stored.quarantinedRows(),
+    dropQuarantined: (kind, id) => stored.dropQuarantined(kind, id),
+    health: () => stored.health(),
+    retryWrites: async () => stored.retryWrites?.(),
+    close: () => stored.close(),
+  };
+  return present;
+}
 
 /** The part of the cluster's registers that changes records. */
 interface RecordRegisters<Options> {

@@ -12,6 +12,7 @@ import { UPLOAD_KEPT_MS, Uploads } from "../../../src/daemon/control/builds/uplo
 import { realRandom } from "../../../src/system/random.ts";
 import { recordedLog } from "../../support/storage.ts";
 import { realClock } from "../../support/real-clock.ts";
+import { indexLists } from "../../support/records.ts";
 
 const [NAME, ID, OLD] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as [
   string,
@@ -64,7 +65,7 @@ test("an upload that an active build needs is not deleted", async () => {
     own,
     transport: { handle: () => undefined },
     members: { self: "a", others: () => [] },
-    records: { list: () => [job], get: () => job },
+    records: { index: indexLists(() => [job]), get: () => job },
   } as unknown as ClusterUploadDeps);
   expect((await cluster.list("acme")).items).toMatchObject([{ sha256: NAME, used_by: ["job-1"] }]);
   await expect(cluster.delete(ID, NAME)).rejects.toMatchObject({ code: "upload_in_use" });

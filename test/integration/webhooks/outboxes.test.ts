@@ -23,7 +23,7 @@ import { Quarantine } from "../../../src/gossip/ports/quarantine.ts";
 import { openCatalog } from "../../../src/storage/index.ts";
 import { Chance } from "../../simulation/world.ts";
 import { realRandom } from "../../support/http-app.ts";
-import { memoryRecords } from "../../support/records.ts";
+import { withoutLimit, memoryRecords } from "../../support/records.ts";
 import { memoryDatabase, recordedLog, templateValue } from "../../support/storage.ts";
 import type { HookEvent } from "../../support/webhook-receiver.ts";
 import { createQueues } from "../../support/work.ts";
@@ -85,6 +85,7 @@ async function start(nodeId: string, all = [nodeId], sandboxes: SandboxInfo[] = 
     queues: createQueues(clock),
     nodeId,
     catalog,
+    withinLimit: withoutLimit,
     hub,
     clock,
     random,

@@ -4,6 +4,9 @@
  */
 import { createHash } from "node:crypto";
 import {
+  getTokenExpiry,
+  defineIndex,
+  selectIf,
   AppError,
   LIMITS,
   accessTokenState,
@@ -19,6 +22,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { WithName } from "./name-turns.ts";
 import type { Projects } from "./projects.ts";
+import type { WithinLimit } from "../records/reservations.ts";
 
 /** Row that is there while requests over TCP need a token. It outlives the cluster's records. */
 const REQUIRED = "access-tokens-required";
@@ -51,7 +55,29 @@ export interface AccessTokenDeps extends NodeDeps<
 > {
   readonly projects: Pick<Projects, "read">;
   readonly withName: WithName;
+  readonly withinLimit: WithinLimit;
 }
+
+const TOKENS_BY_HASH = defineIndex("token", ({ secret_sha256 }) => [secret_sha256]);
+
+const TOKENS_BY_NAME = defineIndex("token", ({ name }) => [name], {
+  getPosition: ({ created_at }) => created_at,
+});
+const UNREVOKED_BY_NAME = defineIndex(
+  "token",
+  ({ name, revoked_at }) => (revoked_at === undefined ? [name] : []),
+  { getPosition: getTokenExpiry },
+);
+const TOKENS_BY_END = defineIndex("token", () => selectIf(true), {
+  getPosition: (token) => token.revoked_at ?? getTokenExpiry(token),
+});
+/** Also has the records that cannot be read. */
+const ALL_RECORDS = defineIndex("cluster", (_value, { id }) =>
+  selectIf(findCarriedId("token", { kind: "cluster", id }) !== undefined),
+);
+
+/** A creation deletes at most this many old tokens, so that it never waits for a backlog. */
+const MAX_DROPPED = 4;
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -59,13 +85,12 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
   const { catalog, records, clock, random, log } = deps;
   const settings = catalog.table("setting");
-  let byHash: ReadonlyMap<string, AccessToken> | undefined;
   let isRequired = false;
   const noting = new Set<string>();
   const now = (): string => timestampNow(clock);
 
   const keys = (): string[] => listCarriedIds(catalog, "token");
-  const all = (): AccessToken[] => [...records.list("token")];
+  const hasRecords = (): boolean => records.index(ALL_RECORDS).count() > 0;
 
   let written: Promise<unknown> = Promise.resolve();
   const setRequired = (next: boolean): void => {
@@ -79,47 +104,36 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
   };
   const off = catalog.subscribe((entry) => {
     if (findCarriedId("token", entry) === undefined) return;
-    byHash = undefined;
     // Expired tokens have records too, so only a reset removes the last record.
-    setRequired(entry.value !== undefined || keys().length > 0);
+    setRequired(hasRecords());
   });
-
-  const find = (sha256: string): AccessToken | undefined => {
-    byHash ??= new Map(all().map((token) => [token.secret_sha256, token]));
-    return byHash.get(sha256);
-  };
 
   /** Forgets tokens that ended long ago. Called after a new one was made, so that one is left. */
   const dropOld = async (): Promise<void> => {
-    const before = clock.now() - LIMITS.deadAccessTokenKeptMs;
-    for (const token of all()) {
-      const ended = Date.parse(token.revoked_at ?? token.expires_at ?? "");
-      if (accessTokenState(token, clock.now()) === "active" || !(ended < before)) continue;
-      await records.update("token", token.token_id, () => null);
+    const before = new Date(clock.now() - LIMITS.deadAccessTokenKeptMs).toISOString();
+    for (let dropped = 0; dropped < MAX_DROPPED; dropped++) {
+      const oldest = records.index(TOKENS_BY_END).findAfter();
+      if (oldest === undefined || oldest.position >= before) return;
+      await records.update("token", oldest.id, () => null);
     }
   };
 
+  /** Prefers the active token to the newest one. */
+  const findByName = (name: string): AccessToken | undefined =>
+    (
+      records.index(UNREVOKED_BY_NAME).findAfter(name, now()) ??
+      records.index(TOKENS_BY_NAME).findBefore(name)
+    )?.value;
+
   const assertFree = (name: string): void => {
-    const active = all().filter((token) => accessTokenState(token, clock.now()) === "active");
-    if (active.length >= LIMITS.accessTokens) {
-      throw new AppError(
-        "invalid_request",
-        `there are ${active.length} access tokens: revoke some`,
-      );
-    }
-    const isTaken = active.some((token) => token.name === name);
+    const isTaken = records.index(UNREVOKED_BY_NAME).count(name, now()) > 0;
     if (!isTaken && name !== FILE_TOKEN) return;
     const owner = isTaken ? "an active access token" : "the token of api_token_file";
     throw new AppError("access_token_name_taken", `${name} is the name of ${owner}`);
   };
 
   const findNamed = (idOrName: string): AccessToken => {
-    const tokens = all();
-    const named = tokens.filter(({ name }) => name === idOrName);
-    const found =
-      tokens.find(({ token_id }) => token_id === idOrName) ??
-      named.find((token) => accessTokenState(token, clock.now()) === "active") ??
-      named.at(-1);
+    const found = records.get("token", idOrName) ?? findByName(idOrName);
     if (found !== undefined) return found;
     const text = `access token ${JSON.stringify(idOrName)} not found`;
     throw new AppError("access_token_not_found", text);
@@ -128,17 +142,18 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
   return {
     async load() {
       isRequired = (await settings.get(REQUIRED)) === true;
-      if (keys().length > 0) setRequired(true);
+      if (hasRecords()) setRequired(true);
     },
     isRequired: () => isRequired,
-    find,
+    find: (sha256) => records.index(TOKENS_BY_HASH).findAfter(sha256)?.value,
+    findId: (name) => findByName(name)?.token_id,
     isActive(tokenId) {
       const token = records.get("token", tokenId);
       return token === undefined ? !isRequired : accessTokenState(token, clock.now()) === "active";
     },
     isSuspended: (project) => deps.projectSuspensions?.isSuspended({ project }) === true,
     list: () => ({
-      items: all()
+      items: [...records.list("token")]
         .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))
         .map((token) => accessTokenView(token, clock.now())),
       required: isRequired,
@@ -165,7 +180,9 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       };
       const write = () => {
         assertFree(name);
-        return records.update("token", token_id, () => token, { isNew: true });
+        return deps.withinLimit({ kind: "token" }, token_id, () =>
+          records.update("token", token_id, () => token, { isNew: true }),
+        );
       };
       // A generated name needs no claim.
       await (request.name === undefined ? write() : deps.withName("access token", name, write));
@@ -185,7 +202,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     async reset() {
       for (const id of keys()) await records.update("token", id, () => null);
       // A node that has left its cluster has the setting without any record.
-      setRequired(keys().length > 0);
+      setRequired(hasRecords());
       await written;
     },
     used({ token_id, last_used_at: last = "" }) {

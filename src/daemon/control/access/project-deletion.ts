@@ -1,32 +1,41 @@
 /** Deletes a project once it owns nothing. Nothing of a customer's is deleted along with it. */
-import { AppError, type Services, splitName, toAuthorityId } from "../../../domain/index.ts";
+import {
+  defineIndex,
+  timestampNow,
+  TOKENS_BY_EXPIRY,
+  NETWORKS_BY_PROJECT,
+  SECRETS_BY_PROJECT,
+  WEBHOOKS_BY_PROJECT,
+  AppError,
+  type Services,
+  splitName,
+  toAuthorityId,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface ProjectDeletionDeps extends NodeDeps<"records"> {
-  readonly services: Pick<
-    Services,
-    "accessTokens" | "projects" | "sandboxes" | "templates" | "volumes"
-  >;
+export interface ProjectDeletionDeps extends NodeDeps<"clock" | "records"> {
+  readonly services: Pick<Services, "projects" | "sandboxes" | "templates" | "volumes">;
 }
 
+const TAGS_BY_PROJECT = defineIndex("tag", ({ name }) => [splitName(name).project ?? []].flat());
+
 /** Names the kinds of objects that the project has. The lists include nodes that are down. */
-async function listOwned({ records, services }: ProjectDeletionDeps, project: string) {
+async function listOwned({ clock, records, services }: ProjectDeletionDeps, project: string) {
   const [sandboxes, volumes] = await Promise.all([
     services.sandboxes.list({ cluster: true, project, limit: 1 }),
     services.volumes.list(),
   ]);
   const has = (kind: "template" | "snapshot"): boolean =>
     services.templates.list({ project, kind, limit: 1 }).items.length > 0;
-  const tokens = services.accessTokens.list().items.filter(({ state }) => state === "active");
   const found = {
-    "active tokens": tokens.some((token) => token.project === project),
+    "active tokens": records.index(TOKENS_BY_EXPIRY).count(project, timestampNow(clock)) > 0,
     sandboxes: sandboxes.items.length > 0,
     volumes: volumes.items.some((volume) => volume.project === project),
-    networks: [...records.list("network")].some((network) => network.project === project),
-    secrets: [...records.list("secret")].some((secret) => secret.project === project),
+    networks: records.index(NETWORKS_BY_PROJECT).count(project) > 0,
+    secrets: records.index(SECRETS_BY_PROJECT).count(project) > 0,
     templates: has("template"),
     snapshots: has("snapshot"),
-    webhooks: [...records.list("webhook")].some((webhook) => webhook.project === project),
+    webhooks: records.index(WEBHOOKS_BY_PROJECT).count(project) > 0,
   };
   return Object.entries(found).flatMap(([kind, exists]) => (exists ? [kind] : []));
 }
@@ -44,8 +53,7 @@ export async function deleteProject(deps: ProjectDeletionDeps, name: string): Pr
     const text = `project ${name} still has ${owned.join(", ")}: revoke or delete them first`;
     throw new AppError("project_in_use", text);
   }
-  for (const tag of [...records.list("tag")]) {
-    if (splitName(tag.name).project !== name) continue;
+  for (const tag of records.index(TAGS_BY_PROJECT).list(name)) {
     await records.update("tag", tag.name, (current) => current && null);
   }
   if (records.get("authority", toAuthorityId(name)))

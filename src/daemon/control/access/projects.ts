@@ -1,8 +1,8 @@
 /** Projects: creates and changes them by quorum, and finds them in this node's catalog. */
 import { isDeepStrictEqual } from "node:util";
 import {
+  PROJECTS,
   AppError,
-  LIMITS,
   projectNameSchema,
   timestampNow,
   findCarriedId,
@@ -18,6 +18,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { WithName } from "./name-turns.ts";
+import type { WithinLimit } from "../records/reservations.ts";
 
 export interface Projects extends Pick<ProjectService, "list" | "get" | "create" | "change"> {
   /** From memory, and cheap enough for every request. */
@@ -33,6 +34,7 @@ export interface Projects extends Pick<ProjectService, "list" | "get" | "create"
 
 export interface ProjectDeps extends NodeDeps<"clock" | "catalog" | "records" | "nodes"> {
   readonly withName: WithName;
+  readonly withinLimit: WithinLimit;
 }
 
 function notFound(name: string): never {
@@ -41,20 +43,10 @@ function notFound(name: string): never {
 
 export function createProjects(deps: ProjectDeps): Projects {
   const { catalog, records, clock, nodes } = deps;
-  let byName: ReadonlyMap<string, Project> | undefined;
-  catalog.subscribe((entry) => {
-    if (findCarriedId("project", entry) !== undefined) byName = undefined;
-  });
-  const all = (): ReadonlyMap<string, Project> =>
-    (byName ??= new Map(
-      [...records.list("project")].flatMap(({ project }) =>
-        project ? [[project.name, project]] : [],
-      ),
-    ));
+  const find = (name: string): Project | undefined => records.get("project", name)?.project;
   const read = async (name: string): Promise<Project> => {
     if (!projectNameSchema.safeParse(name).success) notFound(name);
-    const known = all().get(name);
-    return known ?? (await records.read("project", name))?.project ?? notFound(name);
+    return find(name) ?? (await records.read("project", name))?.project ?? notFound(name);
   };
   const checkPolicy = <T extends ChangeProjectRequest>(given: T, present?: ProjectPolicy): T => {
     const request = normalizePolicy(given, present);
@@ -68,9 +60,13 @@ export function createProjects(deps: ProjectDeps): Projects {
   };
 
   return {
-    list: () => [...all().values()],
-    find: (name) => all().get(name),
-    get: (name) => all().get(name) ?? notFound(name),
+    list: () =>
+      records
+        .index(PROJECTS)
+        .list()
+        .flatMap(({ project }) => project ?? []),
+    find,
+    get: (name) => find(name) ?? notFound(name),
     read,
     onChange: (listener) =>
       catalog.subscribe((entry) => {
@@ -78,9 +74,6 @@ export function createProjects(deps: ProjectDeps): Projects {
         if (name !== undefined) listener(name);
       }),
     async create(request, { actor }) {
-      if (all().size >= LIMITS.projects) {
-        throw new AppError("invalid_request", `there are ${all().size} projects: delete some`);
-      }
       const { name } = request;
       const project = {
         ...checkPolicy(request),
@@ -98,7 +91,9 @@ export function createProjects(deps: ProjectDeps): Projects {
         const takenBy = record.project === undefined ? "a deleted project" : "a project";
         throw new AppError("project_name_taken", `${name} is the name of ${takenBy}`);
       };
-      await deps.withName("project", name, () => records.update("project", name, add));
+      await deps.withName("project", name, () =>
+        deps.withinLimit({ kind: "project" }, name, () => records.update("project", name, add)),
+      );
       return project;
     },
     async change(name, request) {

@@ -4,6 +4,7 @@
  */
 import { hash } from "node:crypto";
 import {
+  ARTIFACTS_BY_BUILD_KEY,
   PART_KEY_CHARACTERS,
   fingerprintInput,
   parseSizeBytes,
@@ -31,7 +32,7 @@ export type SpecOwner = Owned &
   Partial<Pick<JobRecord, "template_id" | "artifact_id" | "artifact_ids">>;
 
 export interface SpecDeps {
-  readonly records: Pick<Records, "get" | "list">;
+  readonly records: Pick<Records, "get" | "index">;
   readonly conversions?: { readonly isEnabled: boolean } | undefined;
 }
 
@@ -92,9 +93,9 @@ export function chooseSpec({ records, conversions }: SpecDeps, input: SpecInput)
   const known = specs.find(({ artifactId }) => records.get("artifact", artifactId) !== undefined);
   if (known !== undefined) return known;
   if (conversions?.isEnabled !== true) return specs[0];
-  for (const { build_key } of records.list("artifact")) {
-    const equal = specs.find(({ buildKey }) => buildKey === build_key);
-    if (equal !== undefined) return equal;
-  }
+  const equal = specs.find(
+    ({ buildKey }) => records.index(ARTIFACTS_BY_BUILD_KEY).count(buildKey) > 0,
+  );
+  if (equal !== undefined) return equal;
   return request.on_demand === true && recordedId === undefined ? specs[1] : specs[0];
 }

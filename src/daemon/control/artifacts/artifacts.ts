@@ -4,6 +4,7 @@
  * file. The artifact's id depends on the whole spec.
  */
 import {
+  ARTIFACTS_BY_BUILD_KEY,
   AppError,
   isRegistryImage,
   KeyedLock,
@@ -260,7 +261,8 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     const { artifact_id: id } = claimed;
     const held = store.find(id) === undefined ? [] : store.inventory();
     const own = held.map(({ artifact }) => artifact).filter((kept) => kept.artifact_id === id);
-    for (const other of [...records.list("artifact"), ...own]) {
+    const recorded = records.index(ARTIFACTS_BY_BUILD_KEY).list(claimed.build_key ?? "");
+    for (const other of [...recorded, ...own]) {
       if (other.build_key !== claimed.build_key || other.status !== "READY" || !isHere(other)) {
         continue;
       }

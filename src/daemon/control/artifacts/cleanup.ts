@@ -4,13 +4,17 @@
  * inside the change, from the record as a quorum has it. Two nodes that act at once do no harm.
  */
 import {
+  defineIndex,
+  listJobArtifacts,
+  namedArtifacts,
+  walkIndex,
+  TEMPLATES_BY_ARTIFACT,
   AppError,
   LIMITS,
   SCANNED_PER_TURN,
   applyGcStep,
   gcStep,
   referencesByArtifact,
-  referencesTo,
   slicesInTurns,
   remainingHolders,
   takesAway,
@@ -28,6 +32,7 @@ import type { GraceTimes } from "./grace-times.ts";
 import type { ArtifactHolds } from "./holds.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 export interface CleanupDeps extends NodeDeps<
   "clock" | "log" | "catalog" | "records" | "facts" | "store"
@@ -59,6 +64,8 @@ export interface ReleaseOptions extends ExceptReference {
 
 export interface Cleanup {
   references(): Map<string, ArtifactReference[]>;
+  /** Lists the jobs that refer to one artifact, and the first of the templates. */
+  findReferences(artifactId: string): ArtifactReference[];
   /**
    * Like `references`, but over several turns, so it may miss a change. It only finds candidates:
    * `advance` and `clean` check again.
@@ -103,12 +110,35 @@ export interface Cleanup {
   undelete(artifactId: string): Promise<ArtifactRecord>;
 }
 
+const JOBS_BY_ARTIFACT = defineIndex("job", listJobArtifacts);
+
+/** Thousands of snapshots may share an artifact, and any one of them keeps it. */
+function findReferences(
+  { records }: CleanupDeps,
+  artifactId: string,
+  except: ExceptReference = {},
+): ArtifactReference[] {
+  const users = records.index(TEMPLATES_BY_ARTIFACT);
+  const templates = walkIndex((id) => users.findAfter(artifactId, id))
+    .map(({ value }) => value)
+    .filter(
+      (user) => user.template_id !== except.templateId && namedArtifacts(user).includes(artifactId),
+    )
+    .take(1);
+  const jobs = records.index(JOBS_BY_ARTIFACT).list(artifactId);
+  return referencesByArtifact({ templates, jobs }, except).get(artifactId) ?? [];
+}
+
 export function createCleanup(deps: CleanupDeps): Cleanup {
   const { catalog, records, facts, store, clock, log } = deps;
   const self = facts.nodeId;
 
-  const referring = () => ({ templates: records.list("template"), jobs: records.list("job") });
-  const references = () => referencesByArtifact(referring());
+  const references = () =>
+    referencesByArtifact({ templates: records.list("template"), jobs: listActiveJobs(records) });
+  // A replica that failed has no files.
+  const ownReplicas = defineIndex("replica", ({ artifact_id, phase }, { owner }) =>
+    owner === self && artifact_id && phase !== "FAILED" ? [artifact_id] : [],
+  );
   const listHolders = (artifactId: string): string[] =>
     [...catalog.list("holding", { id: artifactId })]
       .filter(({ owner }) => deps.nodes.isMember(owner))
@@ -151,7 +181,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     await records.update("artifact", artifactId, (current) => {
       step = "none";
       if (current === undefined) return undefined;
-      const found = referencesTo(artifactId, referring(), options);
+      const found = findReferences(deps, artifactId, options);
       const seen = { ...sight(current, found), ...(options.endsGrace && { graceLeftMs: 0 }) };
       step = gcStep(current, options.isUrgent === true ? { ...seen, isUrgent: true } : seen);
       if (takesAway(step) && !deps.isInTouch()) step = "none";
@@ -176,12 +206,9 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
   };
 
   const localNeed = (artifactId: string): string | undefined => {
-    for (const { id, value } of catalog.list("replica", { owner: self })) {
-      // A replica that failed has no files.
-      if (value?.artifact_id === artifactId && value.phase !== "FAILED")
-        return `the replica of ${id} is made from it`;
-    }
-    const [reference] = [...referencesTo(artifactId, referring()), ...listReaders(artifactId)];
+    const replica = catalog.index(ownReplicas).findAfter(artifactId);
+    if (replica !== undefined) return `the replica of ${replica.id} is made from it`;
+    const [reference] = [...findReferences(deps, artifactId), ...listReaders(artifactId)];
     if (reference === undefined) return whyKept(artifactId);
     return `${reference.kind} ${reference.id} refers to it`;
   };
@@ -268,7 +295,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     if (!deps.isInTouch()) return false;
     // Another copy stays, so the artifact's grace period is still honoured there.
     if (await deps.files.run(artifactId, () => dropCopy(artifact))) return true;
-    if (referencesTo(artifactId, referring()).length > 0) return false;
+    if (findReferences(deps, artifactId).length > 0) return false;
     await advance(artifactId, { isUrgent: true });
     await clean(artifactId);
     return store.find(artifactId) === undefined;
@@ -305,6 +332,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
 
   return {
     references,
+    findReferences: (artifactId) => findReferences(deps, artifactId),
     survey: () => surveyReferences(deps),
     sight,
     advance,
@@ -376,5 +404,5 @@ async function surveyReferences({ records, clock }: CleanupDeps) {
   for await (const templates of slicesInTurns(clock, records.list("template"), SCANNED_PER_TURN)) {
     referencesByArtifact({ templates, jobs: [] }, {}, found);
   }
-  return referencesByArtifact({ templates: [], jobs: records.list("job") }, {}, found);
+  return referencesByArtifact({ templates: [], jobs: listActiveJobs(records) }, {}, found);
 }

@@ -1,5 +1,6 @@
 /** Gets a converted image again from where it came, by the digest in its artifact's record. */
 import {
+  TEMPLATES_BY_ARTIFACT,
   ANNOTATIONS,
   AppError,
   FairSlots,
@@ -117,12 +118,15 @@ export class ImageOrigins {
 
   async #find(artifact: ArtifactRecord): Promise<Origin> {
     const { records, provenances, planInjection } = this.#deps;
-    const template = [...records.list("template")].find(
-      (template) =>
-        template.artifact_id === artifact.artifact_id &&
-        template.kind === "template" &&
-        template.imported_at === undefined,
-    );
+    const template = records
+      .index(TEMPLATES_BY_ARTIFACT)
+      .list(artifact.artifact_id)
+      .find(
+        (template) =>
+          template.artifact_id === artifact.artifact_id &&
+          template.kind === "template" &&
+          template.imported_at === undefined,
+      );
     // The record of an imported artifact may name any path or address. A build's base has no
     // template, but a member has signed where it came from.
     const isTrusted =

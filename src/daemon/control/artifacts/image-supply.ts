@@ -3,6 +3,7 @@
  * Neither needs a quorum, because the bytes are those that the records already describe.
  */
 import {
+  TAGS_BY_TEMPLATE,
   AppError,
   IMAGE_IS_LOST,
   KeyedLock,
@@ -243,7 +244,10 @@ export class ImageSupply {
     const { records, onDemand } = this.#deps;
     const { artifact_id, source_image_ref } = artifact;
     const id = template?.template_id ?? onDemand.templates(artifact_id)[0] ?? artifact_id;
-    const tag = [...records.list("tag")].find((tag) => tag.template_id === id && tag.image);
+    const tag = records
+      .index(TAGS_BY_TEMPLATE)
+      .list(id)
+      .find((tag) => tag.template_id === id && tag.image);
     return `the image ${tag?.image ?? (template?.display_name || source_image_ref)} (${id})`;
   }
 

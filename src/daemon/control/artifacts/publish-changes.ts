@@ -4,6 +4,7 @@
  * copied, unless this node has them only in a whole file.
  */
 import {
+  ARTIFACTS_BY_DIGEST,
   AppError,
   CHUNK_SIZE_BYTES,
   DamagedFile,
@@ -124,7 +125,7 @@ async function storeChanges(
   const parent =
     expected?.digest === parentDigest
       ? expected
-      : [...records.list("artifact")].find(({ digest }) => digest === parentDigest);
+      : records.index(ARTIFACTS_BY_DIGEST).findAfter(parentDigest)?.value;
   if (store.findDigest(parentDigest) === undefined || store.isSuspect(parentDigest)) {
     if (parent === undefined) throw missing(parentDigest);
     await swarm.fetch(parent, { signal });

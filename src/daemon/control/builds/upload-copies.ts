@@ -38,7 +38,7 @@ export const listUploads = (job: JobRecord): string[] =>
 
 export interface CopiesDeps extends NodeDeps<"queues"> {
   readonly catalog: Pick<Catalog, "subscribe">;
-  readonly records: Pick<Records, "get" | "list">;
+  readonly records: Pick<Records, "get" | "index">;
   readonly nodes: Pick<Nodes, "self" | "all" | "onChange">;
   readonly uploads: Pick<Uploads, "keep">;
 }

@@ -3,6 +3,7 @@
  * Start lists, and the rest of images in demand, are fetched in the background.
  */
 import {
+  ARTIFACTS_BY_DIGEST,
   AppError,
   CHUNK_SIZE_BYTES,
   KeyedLock,
@@ -51,7 +52,7 @@ export interface ChunkStoreDeps extends NodeDeps<"clock" | "log"> {
   readonly prepared: readonly string[];
   readonly swarm: Pick<Swarm, "fetchManifest" | "openFetcher" | "reportDamage">;
   readonly store: Pick<ArtifactStore, "findDigest" | "manifest">;
-  readonly records: Pick<Records, "list">;
+  readonly records: Pick<Records, "index">;
   readonly pins: Pick<Pins, "refresh" | "whyBytes">;
   readonly space: Pick<Space, "reserve">;
   readonly provenances: Pick<Provenances, "assertValid">;
@@ -157,14 +158,16 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   async trimCache(): Promise<void> {
     const { cache, records, pins, clock } = this.#deps;
     if (cache.bytes === 0 && this.#prepared.size === 0) return;
-    const listRecorded = () => Array.from(records.list("artifact"), ({ digest }) => digest);
-    const recorded = new Set(listRecorded());
+    const isRecorded = (digest: string) => records.index(ARTIFACTS_BY_DIGEST).count(digest) > 0;
     const isDue = (digest: string): boolean =>
       clock.monotonic() - (this.#prepared.get(digest)?.usedAt ?? Infinity) >= DELETED_MS;
-    const deleted = [...this.#prepared.keys()].filter((key) => !recorded.has(key) && isDue(key));
+    const deleted = [...this.#prepared.keys()].filter((key) => !isRecorded(key) && isDue(key));
     if (deleted.length > 0) await pins.refresh();
     for (const digest of deleted) if (isDue(digest)) await this.#removeUnlessNeeded(digest);
-    const known = new Set([...this.#prepared.keys(), ...listRecorded()]);
+    const known = new Set([
+      ...this.#prepared.keys(),
+      ...records.index(ARTIFACTS_BY_DIGEST).listKeys(),
+    ]);
     await cache.keepOnly((digest) => (digest === "" ? known.size > 0 : known.has(digest)));
   }
 
@@ -361,8 +364,7 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
         path: manifestPath(this.dir, digest),
       });
     }
-    const artifact =
-      wanted ?? [...records.list("artifact")].find((artifact) => artifact.digest === digest);
+    const artifact = wanted ?? records.index(ARTIFACTS_BY_DIGEST).findAfter(digest)?.value;
     if (artifact === undefined) {
       throw new AppError("artifact_not_found", `no artifact has the digest ${digest}`);
     }

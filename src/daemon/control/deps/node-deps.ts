@@ -19,6 +19,7 @@ import type { Nodes } from "../records/nodes.ts";
 import type { Facts, Records } from "../records/records.ts";
 import type { WorkQueues } from "../../../system/work/work-queues.ts";
 import type { ProjectSuspensions } from "../records/project-suspensions.ts";
+import type { CatchUp } from "../records/catch-up.ts";
 
 export interface AllNodeDeps {
   /** The id of this node. */
@@ -55,7 +56,7 @@ export interface AllNodeDeps {
   /** False while other nodes may know records, and therefore references, that this node lacks. */
   readonly isInTouch: () => boolean;
   /** Resolves when this node knows what the members that respond knew at the call. Never fails. */
-  readonly catchUp: () => Promise<void>;
+  readonly catchUp: CatchUp;
 
   /** True if no guest gets a network, whatever its request says. */
   readonly isolateGuests: boolean;

@@ -3,9 +3,10 @@ import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
+  ARTIFACTS_BY_DIGEST,
+  TEMPLATES_BY_ARTIFACT,
   CHUNK_FOLDERS,
   CHUNK_STORE_FOLDER,
-  isActiveJob,
   isBuildGuest,
   noneIfNoFolder,
   type ArtifactStore,
@@ -14,6 +15,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "./pins.ts";
 import type { LayoutEntry } from "./orphans.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 /** Time to keep damaged artifacts for examination. */
 const DAMAGED_MS = 7 * 24 * 60 * 60_000;
@@ -52,21 +54,24 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
 
   const isWanted = (digest: string): boolean => {
     if (store.inventory().some(({ artifact }) => artifact.digest === digest)) return false;
-    const ids = new Set<string>();
-    for (const artifact of records.list("artifact")) {
-      if (artifact.digest === digest) ids.add(artifact.artifact_id);
-    }
-    for (const template of records.list("template")) {
-      const isHere = template.desired_nodes.includes(facts.nodeId);
-      if (isHere && ids.has(template.artifact_id ?? "")) return true;
-    }
-    return false;
+    return records
+      .index(ARTIFACTS_BY_DIGEST)
+      .list(digest)
+      .some(({ artifact_id: id }) =>
+        records
+          .index(TEMPLATES_BY_ARTIFACT)
+          .list(id)
+          .some(
+            ({ artifact_id, desired_nodes }) =>
+              artifact_id === id && desired_nodes.includes(facts.nodeId),
+          ),
+      );
   };
   const isHeld = (digest: string): boolean =>
     // A digest that was held a moment ago needs no search: at worst its removal waits for a round.
     held.has(digest) ||
     store.inventory().some(({ artifact }) => artifact.digest === digest) ||
-    [...records.list("artifact")].some((artifact) => artifact.digest === digest);
+    records.index(ARTIFACTS_BY_DIGEST).count(digest) > 0;
   const whyBytes = (digest: string): string | undefined =>
     unread.has(digest) ? "the record beside it cannot be read" : pins.whyBytes(digest);
   /**
@@ -76,9 +81,8 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     if (rows.has(name)) return true;
     const id = name.replace(/(\.g\d+)?(\.[a-z]+)?$/, "");
     if (isWorking(id)) return true;
-    for (const job of records.list("job")) {
-      if (isActiveJob(job) && (job.template_id === id || job.resource_id === id)) return true;
-    }
+    if (listActiveJobs(records).some((job) => job.template_id === id || job.resource_id === id))
+      return true;
     // An unfinished folder either belongs to running work or is left from a crash.
     if (id !== name) return false;
     if (facts.get("replica", name) !== undefined) return true;
@@ -160,8 +164,7 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
 /** A failing disk also refuses to remove scratch files, which would stay until the next start. */
 function scratchEntries({ records, facts }: DataLayoutDeps): LayoutEntry[] {
   // Jobs share builds, so a file may outlive the job that it is named after.
-  const hasJob = () =>
-    [...records.list("job")].some((job) => isActiveJob(job) && job.worked_by === facts.nodeId);
+  const hasJob = () => listActiveJobs(records).some((job) => job.worked_by === facts.nodeId);
   const layout: LayoutEntry[] = [
     { folder: "work", isKnown: (name) => !/^(job|commit|\.trial)-/.test(name) || hasJob() },
     { folder: "work/artifacts", isKnown: (name) => name.startsWith("import-") || hasJob() },

@@ -6,6 +6,7 @@
 import { readFile, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import {
+  ARTIFACTS_BY_DIGEST,
   CLUSTER,
   errorText,
   noneIfMissing,
@@ -152,9 +153,10 @@ export function createPins({ catalog, dataDir, preexisting }: PinDeps): Pins {
       blind = "";
     },
     whyBytes(digest) {
-      const ids = [...catalog.list("artifact")].flatMap(({ id, value }) =>
-        value?.digest === digest ? [id] : [],
-      );
+      const ids = catalog
+        .index(ARTIFACTS_BY_DIGEST)
+        .listRows(digest)
+        .map(({ id }) => id);
       return why(digest, ids);
     },
     whyArtifact(artifactId) {

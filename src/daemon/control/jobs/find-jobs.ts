@@ -1,10 +1,20 @@
-import { AppError, isActiveJob, type ErrorCode, type JobRecord } from "../../../domain/index.ts";
+import {
+  JOBS_BY_TEMPLATE,
+  AppError,
+  isActiveJob,
+  type ErrorCode,
+  type JobRecord,
+} from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 
 /** The template's jobs, newest first. */
-export const listTemplateJobs = (records: Pick<Records, "list">, templateId: string): JobRecord[] =>
-  [...records.list("job")]
-    .filter((job) => job.template_id === templateId)
+export const listTemplateJobs = (
+  records: Pick<Records, "index">,
+  templateId: string,
+): JobRecord[] =>
+  records
+    .index(JOBS_BY_TEMPLATE)
+    .list(templateId)
     .sort((a, b) => b.attempt_no - a.attempt_no || (a.created_at < b.created_at ? 1 : -1));
 
 /**
@@ -16,7 +26,7 @@ export const firstRequestedAt = (jobs: readonly JobRecord[]): string | undefined
 
 /** Says why a template has no record: its job is still running, or has failed. */
 export function withoutRecord(
-  records: Pick<Records, "list">,
+  records: Pick<Records, "index">,
   templateId: string,
   code: ErrorCode = "template_not_found",
 ): AppError {

@@ -1,40 +1,30 @@
 /** Keeps the order of jobs in lists, newest first, and limits their number. */
 import {
-  CLUSTER,
+  ONLY_KEY,
+  defineIndex,
+  selectIf,
   LIMITS,
   isActiveJob,
   findSurplus,
   type Catalog,
   type JobRecord,
 } from "../../../domain/index.ts";
-import type { Row } from "../records/pages.ts";
+import { listNewestFirst, toAgeKey, type Row } from "../records/pages.ts";
 import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
-import { SortedIndex } from "../records/sort-order.ts";
 
 export interface JobList {
   /** Jobs behind `key`, newest first. */
   from(key?: string): Iterable<Row<JobRecord>>;
 }
 
-export function createJobList(catalog: Catalog): JobList {
-  const index = new SortedIndex(
-    [...catalog.list("job", { owner: CLUSTER })].flatMap(({ id, value }) =>
-      value === undefined ? [] : [{ id, created_at: value.created_at }],
-    ),
-  );
-  const getJob = (id: string) => catalog.get(CLUSTER, "job", id)?.value;
-  catalog.subscribe(({ kind, id }) => {
-    if (kind === "job") index.set(id, getJob(id)?.created_at);
-  });
-  return {
-    *from(key) {
-      for (const entry of index.from(key)) {
-        const item = getJob(entry.id);
-        if (item !== undefined) yield { key: entry.key, item };
-      }
-    },
-  };
-}
+const JOBS_BY_AGE = defineIndex("job", () => selectIf(true), {
+  getPosition: ({ created_at, job_id }) => toAgeKey(created_at, job_id),
+});
+
+export const createJobList = (catalog: Catalog): JobList => ({
+  from: (key) =>
+    listNewestFirst((position) => catalog.index(JOBS_BY_AGE).findBefore(ONLY_KEY, position), key),
+});
 
 /** Deletes the oldest finished jobs above each project's share. @returns how many */
 export async function trimJobs(records: Records): Promise<number> {

@@ -1,6 +1,7 @@
 /** Recognises repeated requests for a template, so that a client may retry after a timeout. */
 import { createHash } from "node:crypto";
 import {
+  JOBS_BY_REQUEST,
   isActiveJob,
   sortKeys,
   qualifiedName,
@@ -18,14 +19,16 @@ const canonicalRequest = (request: JobRecord["request"]): string =>
  * @param options.digest of the image that the request's reference has meant, if that is known
  */
 export function deriveJobId(
-  records: Pick<Records, "list">,
+  records: Pick<Records, "index">,
   stored: CreateFromImageRequest,
   requestId: string,
   { project, digest }: { project?: string | undefined; digest?: string | undefined },
 ): string {
   const text = canonicalRequest(stored);
-  const same = [...records.list("job")]
-    .filter(({ operation, request_id }) => operation === "CREATE" && request_id === requestId)
+  const same = records
+    .index(JOBS_BY_REQUEST)
+    .list(requestId)
+    .filter(({ operation }) => operation === "CREATE")
     .filter((job) => job.project === project && canonicalRequest(job.request) === text)
     .filter((job) => job.image?.digest === digest)
     .sort((a, b) => (a.created_at < b.created_at ? 1 : -1));

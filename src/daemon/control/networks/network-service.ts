@@ -1,5 +1,10 @@
 /** Creates, deletes and forks the records of networks. */
 import {
+  defineIndex,
+  qualifiedName,
+  toSubnetBlock,
+  NETWORKS_BY_PROJECT,
+  NETWORKS_BY_MEMBER,
   AppError,
   type CallContext,
   KeyedLock,
@@ -28,18 +33,19 @@ import {
 import { assertNetworkUnused } from "./network-use.ts";
 import { listOperations } from "./pending-operations.ts";
 import { assertNoForkLeft } from "./settlement.ts";
+import type { WithinLimit } from "../records/reservations.ts";
+import { readLimitUse, toLimitError } from "../records/record-limits.ts";
 
-/** Every node holds all records, so a project without a quota has this limit. */
-const MAX_NETWORKS = 2_048;
+const NETWORKS_BY_BLOCK = defineIndex("network", ({ project, subnet }) => [
+  qualifiedName(project, toSubnetBlock(subnet)),
+]);
 
 export interface NetworkServiceDeps extends NodeDeps<"clock" | "random" | "records"> {
   readonly networkMembers: NetworkMembers;
   readonly environments: Environments;
   readonly sandboxRpc: Pick<SandboxRpc, "list">;
+  readonly withinLimit: WithinLimit;
 }
-
-const listOwn = ({ records }: NetworkServiceDeps, project: string | undefined) =>
-  [...records.list("network")].filter((network) => network.project === project);
 
 /** A node without a quorum uses its own catalog. @throws AppError network_not_found */
 export async function readNetwork(
@@ -53,22 +59,15 @@ export async function readNetwork(
   return network;
 }
 
-/** @throws AppError quota_exceeded */
+/** Spares a fork's work. Only `add` decides. @throws AppError quota_exceeded */
 function assertFits(
   deps: NetworkServiceDeps,
   project: string | undefined,
   requested: number,
 ): void {
-  const limit = deps.records.get("project", project ?? "")?.project?.max_networks ?? MAX_NETWORKS;
-  const used = listOwn(deps, project).length;
-  if (used + requested <= limit) return;
-  const owner = project === undefined ? "the operator" : `project ${project}`;
-  const meta = { project, quota: "max_networks", limit, used, requested, hint: "delete networks" };
-  throw new AppError(
-    "quota_exceeded",
-    `${owner} may have ${limit} networks (max_networks); it has ${used}`,
-    { meta },
-  );
+  const scope = { kind: "network", project } as const;
+  const use = readLimitUse(deps, scope);
+  if (use.used + requested > use.limit) throw toLimitError(scope, use, requested);
 }
 
 const describeNew = ({ clock, random }: NetworkServiceDeps, { actor, caller }: CallContext) => ({
@@ -78,9 +77,15 @@ const describeNew = ({ clock, random }: NetworkServiceDeps, { actor, caller }: C
   token_id: caller?.token_id,
 });
 
-async function add({ records }: NetworkServiceDeps, wanted: NetworkRecord): Promise<NetworkRecord> {
-  const stored = await records.update("network", networkKey(wanted), (current) =>
-    current === undefined ? withoutUndefined(wanted) : undefined,
+async function add(
+  { records, withinLimit }: NetworkServiceDeps,
+  wanted: NetworkRecord,
+): Promise<NetworkRecord> {
+  const key = networkKey(wanted);
+  const stored = await withinLimit({ kind: "network", project: wanted.project }, key, () =>
+    records.update("network", key, (current) =>
+      current === undefined ? withoutUndefined(wanted) : undefined,
+    ),
   );
   if (stored?.network_id === wanted.network_id) return stored;
   throw new AppError("network_already_exists", `network ${wanted.name} already exists`);
@@ -95,7 +100,9 @@ async function locateEnvironment(
   const listConnected = async () => {
     const first = await readNetwork(deps, key);
     assertMayUseNetwork(context, first);
-    return findEnvironment(first, listOwn(deps, first.project)).map(networkKey);
+    return findEnvironment(first, (id) => deps.records.index(NETWORKS_BY_MEMBER).list(id)).map(
+      networkKey,
+    );
   };
   const keys = await listConnected();
   return {
@@ -158,19 +165,24 @@ export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
   const change = (operation: "pause" | "resume") => async (key: string, context: CallContext) =>
     environments.change(operation, await locateEnvironment(deps, key, context), context);
   return {
-    list: () => [...records.list("network")].map(withoutOperations),
+    list: (project) =>
+      (project === undefined
+        ? [...records.list("network")]
+        : records.index(NETWORKS_BY_PROJECT).list(project)
+      ).map(withoutOperations),
     get: (key) => readNetwork(deps, key).then(withoutOperations),
     create: (request, context) =>
       creations.run(context.caller?.project ?? "", async () => {
         const { name, subnet, internal = false, labels = {}, owner, ...options } = request;
         const project = context.caller?.project;
         assertWithinSubnet(request);
-        assertFits(deps, project, 1);
+        const isTaken = (block: string) =>
+          records.index(NETWORKS_BY_BLOCK).count(qualifiedName(project, block)) > 0;
         return add(deps, {
           ...describeNew(deps, context),
           name,
           project,
-          subnet: subnet ?? chooseSubnet(name, listOwn(deps, project)),
+          subnet: subnet ?? chooseSubnet(name, isTaken),
           ...options,
           internal,
           ...completeOwner({ labels, owner }),

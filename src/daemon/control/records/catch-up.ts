@@ -15,8 +15,11 @@ interface CatchUpDeps {
   readonly replication: Pick<Replication, "syncWith">;
 }
 
+/** @param among the members to ask; by default all */
+export type CatchUp = (among?: readonly string[]) => Promise<void>;
+
 /** Calls share their requests, so that each member has at most one comparison and one waiting. */
-export function createCatchUp(cluster: CatchUpDeps, clock: Clock): () => Promise<void> {
+export function createCatchUp(cluster: CatchUpDeps, clock: Clock): CatchUp {
   const { members, liveness, transport, replication } = cluster;
   const latest = new Map<string, Promise<void>>();
   const waiting = new Set<string>();
@@ -32,10 +35,11 @@ export function createCatchUp(cluster: CatchUpDeps, clock: Clock): () => Promise
     latest.set(nodeId, next);
     return next;
   };
-  return async () => {
+  return async (among) => {
     const connected = new Set<string | undefined>(transport.connections());
     const reachable = members
       .others()
+      .filter((nodeId) => among?.includes(nodeId) ?? true)
       .filter((nodeId) => liveness.isUp(nodeId) && !liveness.isLinkBroken(nodeId))
       .filter((nodeId) => connected.has(members.findPeer(nodeId)));
     if (reachable.length === 0) return;

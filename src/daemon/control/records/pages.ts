@@ -3,6 +3,8 @@
  * next one continues there whatever has happened to the items meanwhile.
  */
 import {
+  walkIndex,
+  type IndexRow,
   AppError,
   LIMITS,
   takeOrderedPage,
@@ -19,6 +21,16 @@ export interface Row<T> {
 
 /** Marks the tokens of lists that are sorted by age. Other tokens name no position in that order. */
 export const BY_AGE = "created ";
+
+/** Neither the time nor the id changes, so a reader who goes from page to page misses nothing. */
+export const toAgeKey = (createdAt: string, id: string): string => `${createdAt}/${id}`;
+
+/** Yields the rows behind `key`. @param findBefore of an index whose positions are from `toAgeKey` */
+export const listNewestFirst = <T>(
+  findBefore: (position: string | undefined) => IndexRow<T> | undefined,
+  key: string | undefined,
+): IteratorObject<Row<T>> =>
+  walkIndex(findBefore, key).map(({ position, value }) => ({ key: position, item: value }));
 
 const encodeToken = (key: string, mark: string): string =>
   Buffer.from(`${mark}${key}`, "utf8").toString("base64url");

@@ -3,7 +3,8 @@
  * from this node's own counter.
  */
 import {
-  isActiveJob,
+  ACTIVE_JOBS,
+  type JobRecord,
   CLUSTER,
   KeyedLock,
   changeCarrier,
@@ -44,7 +45,9 @@ interface UpdateOptions {
 
 export interface Records {
   get<K extends LogicalKind>(kind: K, id: string): LogicalValues[K] | undefined;
+  /** Reads the whole kind. Code that runs for a change or a request uses `index`. */
   list<K extends LogicalKind>(kind: K): IterableIterator<LogicalValues[K]>;
+  readonly index: Catalog["index"];
   /**
    * Reads one record from a quorum. Unlike `get`, which reads from this node's catalog, it sees
    * every change that was acknowledged before the call, on any node.
@@ -153,7 +156,8 @@ export function createRecords(catalog: Catalog, registers: Pick<Registers, "upda
     const entry = await registers.update("cluster", toCarrierId(kind, id), carried, options);
     return parseCarrier(kind, entry?.value);
   }
-  return { ...readRecords(catalog), read: update, update } as Records;
+  const index: Records["index"] = (rule) => catalog.index(rule);
+  return { ...readRecords(catalog), index, read: update, update } as Records;
 }
 
 /**
@@ -237,5 +241,8 @@ export function* templateIds(
     yield isListed(template) ? template.template_id : undefined;
 }
 
-export const activeJobIds = (records: Pick<Records, "list">): string[] =>
-  [...records.list("job")].filter(isActiveJob).map(({ job_id }) => job_id);
+export const listActiveJobs = (records: Pick<Records, "index">): JobRecord[] =>
+  records.index(ACTIVE_JOBS).list();
+
+export const activeJobIds = (records: Pick<Records, "index">): string[] =>
+  listActiveJobs(records).map(({ job_id }) => job_id);

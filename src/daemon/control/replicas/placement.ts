@@ -9,7 +9,6 @@ import {
   chooseHolders,
   filesGoneWith,
   getArchitecture,
-  isActiveJob,
   isCounted,
   isWritable,
   mayHoldTemplate,
@@ -25,7 +24,7 @@ import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import { hasSandboxes, isPinned } from "../artifacts/pulled-images.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { ledRecords, listReplicas, templateIds } from "../records/records.ts";
+import { listActiveJobs, ledRecords, listReplicas, templateIds } from "../records/records.ts";
 import { NOT_YET, RESYNC_MS, type WorkQueue } from "../../../system/work/work-queue.ts";
 import { HolderSights } from "./holder-sight.ts";
 
@@ -64,8 +63,6 @@ export class PlacementWorker {
   readonly #postponed = new Set<string>();
   /** By node: the parts of its fact that matter for placement. */
   readonly #placedBy = new Map<string, string>();
-  /** Templates with an active job; undefined since a job has changed. */
-  #busy: ReadonlySet<string> | undefined;
   #sightOfTurn: Sight | undefined;
 
   constructor(deps: PlacementDeps) {
@@ -97,7 +94,6 @@ export class PlacementWorker {
         }
         if (kind === "node") this.#holders.see(owner);
         if (kind === "node" && this.#affectsPlacement(owner)) this.queue.addAll();
-        if (kind === "job") this.#busy = undefined;
         if (kind === "job" && value !== undefined && "template_id" in value) {
           this.queue.add(String(value.template_id));
         }
@@ -146,12 +142,10 @@ export class PlacementWorker {
 
   #sight(): Sight {
     const { records, nodes } = this.#deps;
-    this.#busy ??= new Set(
-      [...records.list("job")].filter(isActiveJob).map((job) => job.template_id),
-    );
+    const busy = new Set(listActiveJobs(records).map((job) => job.template_id));
     let known: boolean | undefined;
     const isInTouch = () => (known ??= this.#deps.isInTouch());
-    return { busy: this.#busy, all: nodes.all(), isInTouch };
+    return { busy, all: nodes.all(), isInTouch };
   }
 
   #isDue(templateId: string): boolean {

@@ -4,6 +4,8 @@
  */
 import { join } from "node:path";
 import {
+  TEMPLATES_BY_ARTIFACT,
+  type ArtifactRecord,
   SCANNED_PER_TURN,
   isInventoryId,
   AppError,
@@ -54,7 +56,6 @@ export class ReplicasWorker {
   readonly #maker: ReplicaMaker;
   readonly #work: ReplicaQueue;
   readonly #onDemand: OnDemandReplicas;
-  readonly #arrived = new Set<string | undefined>();
   #unsubscribe: () => void = () => undefined;
 
   constructor(deps: ReplicaDeps) {
@@ -80,7 +81,7 @@ export class ReplicasWorker {
   async start(): Promise<void> {
     const { catalog, facts } = this.#deps;
     await this.#made.load();
-    this.#unsubscribe = catalog.subscribe((entry) => {
+    this.#unsubscribe = catalog.subscribe((entry, previous) => {
       // The last sandbox on a replaced or unwanted replica may have ended.
       const isOwnRefs =
         entry.kind === "refs" && entry.owner === facts.nodeId && !isInventoryId(entry.id);
@@ -88,8 +89,8 @@ export class ReplicasWorker {
       if (isOwnRefs) this.#onDemand.noteUse(entry.id);
       if (isOwnRefs || entry.kind === "template") this.#work.consider(entry.id);
       if (entry.kind === "template") void this.restoredGuests.dropUnneeded(entry.id);
-      if (entry.kind === "artifact" && entry.value?.status === "READY")
-        this.#queueArrival(entry.id);
+      if (entry.kind === "artifact")
+        this.#considerUsers(entry.id, previous?.value as ArtifactRecord | undefined);
     });
     this.#work.queue.start();
     void this.#made.dropRetired();
@@ -195,19 +196,12 @@ export class ReplicasWorker {
   }
 
   /** The template's record may have arrived before that of the artifact. */
-  #queueArrival(artifactId: string): void {
-    // One search serves all artifacts of a batch.
-    if (this.#arrived.size === 0) queueMicrotask(() => this.#considerUsers());
-    this.#arrived.add(artifactId);
-  }
-
-  #considerUsers(): void {
-    const hasArrived = (replica: { artifact_id?: string | undefined }) =>
-      this.#arrived.has(replica.artifact_id);
-    for (const template of this.#deps.records.list("template")) {
-      if (hasArrived(template) || template.frozen?.files.some(hasArrived))
-        this.#work.consider(template.template_id);
-    }
-    this.#arrived.clear();
+  #considerUsers(artifactId: string, before: ArtifactRecord | undefined): void {
+    const { records } = this.#deps;
+    const { status, digest } = records.get("artifact", artifactId) ?? {};
+    if (status !== "READY" || (before?.status === status && before.digest === digest)) return;
+    const users = records.index(TEMPLATES_BY_ARTIFACT).listRows(artifactId);
+    // Not within the catalog's notifications, whose other listeners may not have heard of the batch.
+    queueMicrotask(() => users.forEach(({ id }) => this.#work.consider(id)));
   }
 }

@@ -4,11 +4,11 @@
  * record, and the second request for the same redo is refused.
  */
 import {
+  JOBS_BY_REQUEST,
   RESNAPSHOT,
   applyResnapshot,
   candidateOrder,
   errorText,
-  isActiveJob,
   isAppError,
   resnapshotCandidates,
   resnapshotStep,
@@ -23,6 +23,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, type WorkQueue } from "../../../system/work/work-queue.ts";
 import { compatTraits } from "./matrix-totals.ts";
 import { trackTemplates } from "./template-results.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 export interface ResnapshotDeps extends NodeDeps<
   "projectSuspensions" | "clock" | "log" | "queues" | "catalog" | "records" | "nodes"
@@ -55,18 +56,14 @@ function resnapshotSight(
   candidates: ResnapshotSight["candidates"],
 ): ResnapshotSight {
   const { catalog, records, nodes, clock } = deps;
-  const active = new Set<string>();
-  for (const job of records.list("job")) if (isActiveJob(job)) active.add(job.template_id);
+  const active = new Set(listActiveJobs(records).map((job) => job.template_id));
   const known = new Map(nodes.all().map((node) => [node.node_id, node]));
   return {
     template: (id) => records.get("template", id),
     node: (id) => known.get(id),
     candidates,
     replica: (nodeId, templateId) => catalog.get(nodeId, "replica", templateId)?.value,
-    job: (requestId) => {
-      for (const job of records.list("job")) if (job.request_id === requestId) return job;
-      return undefined;
-    },
+    job: (requestId) => records.index(JOBS_BY_REQUEST).findAfter(requestId)?.value,
     hasActiveJob: (id) => active.has(id),
     isSuspended: (id) => deps.projectSuspensions?.isSuspended(records.get("template", id)) === true,
     lastUsedAt: (id) =>

@@ -1,6 +1,7 @@
 /** Sends and receives snapshots as their layers, of which the other side often has most. */
 import { join } from "node:path";
 import {
+  TEMPLATES_BY_ARTIFACT,
   areAllUpgraded,
   candidateOrder,
   frozenArtifactId,
@@ -133,7 +134,9 @@ export class SnapshotLayers {
   /** The project's latest snapshot of that image may have the chunks of a merged layer. */
   #findEarlier({ project, artifact_id }: TemplateRecord): ReceivedFile[] {
     const { records, receiver, findReplica } = this.#deps;
-    const [latest] = [...records.list("template")]
+    const [latest] = records
+      .index(TEMPLATES_BY_ARTIFACT)
+      .list(artifact_id)
       .filter(
         (template) =>
           template.artifact_id === artifact_id &&

@@ -5,6 +5,7 @@
 import { createCipheriv, createDecipheriv, createHash } from "node:crypto";
 import { z } from "zod";
 import {
+  defineIndex,
   AppError,
   type Encrypted,
   KeyedLock,
@@ -40,6 +41,10 @@ export interface SecretKeyDeps extends NodeDeps<
 > {
   readonly keyFiles: KeyFiles;
 }
+
+const byKeyId = ({ encrypted }: { encrypted: Encrypted }): string[] => [encrypted.key_id];
+const SECRETS_BY_KEY = defineIndex("secret", byKeyId);
+const AUTHORITIES_BY_KEY = defineIndex("authority", byKeyId);
 
 const toKeyId = (key: string): string => createHash("sha256").update(key).digest("hex");
 
@@ -114,7 +119,7 @@ export class SecretKeys {
 
   /** Reads the key file of each secret anew, and repairs one that only memory or others have. */
   async check(): Promise<SecretKeyStatus[]> {
-    const used = [...this.#deps.records.list("secret")].map(({ encrypted }) => encrypted.key_id);
+    const used = this.#deps.records.index(SECRETS_BY_KEY);
     const checkKey = async (keyId: string): Promise<SecretKeyStatus["state"]> => {
       const stored = await this.#deps.keyFiles.read(keyId);
       if (toKeyId(stored?.trim() ?? "") === keyId) return "present";
@@ -124,9 +129,9 @@ export class SecretKeys {
       return "rewritten";
     };
     return Promise.all(
-      [...new Set(used)].map(async (keyId) => ({
+      used.listKeys().map(async (keyId) => ({
         keyId,
-        count: used.filter((id) => id === keyId).length,
+        count: used.count(keyId),
         state: await checkKey(keyId),
       })),
     );
@@ -147,11 +152,10 @@ export class SecretKeys {
   #listUsed(): string[] {
     const { records } = this.#deps;
     return [
-      ...new Set(
-        [...records.list("authority"), ...records.list("secret")].map(
-          ({ encrypted }) => encrypted.key_id,
-        ),
-      ),
+      ...new Set([
+        ...records.index(AUTHORITIES_BY_KEY).listKeys(),
+        ...records.index(SECRETS_BY_KEY).listKeys(),
+      ]),
     ];
   }
 

@@ -1,5 +1,8 @@
 /** Creates, changes and deletes the records of secrets. */
 import {
+  maySee,
+  defineIndex,
+  SECRETS_BY_PROJECT,
   AppError,
   type Encrypted,
   type SecretInfo,
@@ -22,14 +25,15 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { SecretKeys } from "./secret-keys.ts";
 import type { SecretUserFinder } from "./secret-users.ts";
+import type { WithinLimit } from "../records/reservations.ts";
 
-/** Of one project. Every node holds all records. */
-const MAX_SECRETS = 1_000;
 const MAX_RULES_BYTES = 16_384;
 
 export interface SecretDeps extends NodeDeps<"clock" | "random" | "records"> {
   readonly secretKeys: Pick<SecretKeys, "encrypt" | "decrypt" | "isLost">;
 }
+
+const SECRETS_BY_ID = defineIndex("secret", ({ secret_id }) => [secret_id]);
 
 const describeSecret = (record: SecretRecord): SecretInfo => secretSchema.parse(record);
 
@@ -66,12 +70,10 @@ export async function readSecret(
     !projectNameSchema.optional().safeParse(project).success
   )
     throw notFound(name);
-  const byId = name.startsWith("sec_")
-    ? [...records.list("secret")].find(
-        (secret) =>
-          secret.secret_id === name && (project === undefined || secret.project === project),
-      )
-    : undefined;
+  const byId = records
+    .index(SECRETS_BY_ID)
+    .list(name)
+    .find((secret) => maySee({ project }, secret));
   const key = toSecretKey(byId?.project ?? project, byId?.name ?? name);
   const secret = await records.read("secret", key).catch(() => records.get("secret", key));
   if (secret === undefined) throw notFound(name);
@@ -123,7 +125,10 @@ async function updateSecret(
 }
 
 export function createSecretService(
-  deps: SecretDeps & { readonly secretUsers: Pick<SecretUserFinder, "list"> },
+  deps: SecretDeps & {
+    readonly secretUsers: Pick<SecretUserFinder, "list">;
+    readonly withinLimit: WithinLimit;
+  },
 ): SecretService {
   const { records, clock, random, secretKeys } = deps;
   const read = (reference: string) => {
@@ -131,16 +136,15 @@ export function createSecretService(
     return readSecret(deps, project, name);
   };
   return {
-    list: () => [...records.list("secret")].map(describeSecret),
+    list: (project) =>
+      (project === undefined
+        ? [...records.list("secret")]
+        : records.index(SECRETS_BY_PROJECT).list(project)
+      ).map(describeSecret),
     get: (reference) => read(reference).then(describeSecret),
     listUsers: async (reference) => deps.secretUsers.list(await read(reference)),
     async create({ name, value, hosts, rules, labels = {} }, { caller }) {
       const project = caller?.project;
-      if (
-        [...records.list("secret")].filter((secret) => secret.project === project).length >=
-        MAX_SECRETS
-      )
-        throw new AppError("quota_exceeded", `a project may have ${MAX_SECRETS} secrets`);
       const now = timestampNow(clock);
       const info = withoutUndefined({
         secret_id: `sec_${Buffer.from(random.bytes(12)).toString("hex")}`,
@@ -155,8 +159,11 @@ export function createSecretService(
       });
       assertRules(info);
       const encrypted = await secretKeys.encrypt(value, toSecretPurpose(info));
-      const stored = await records.update("secret", toSecretKey(project, name), (current) =>
-        current === undefined ? toSecretRecord(info, encrypted) : undefined,
+      const key = toSecretKey(project, name);
+      const stored = await deps.withinLimit({ kind: "secret", project }, key, () =>
+        records.update("secret", key, (current) =>
+          current === undefined ? toSecretRecord(info, encrypted) : undefined,
+        ),
       );
       if (stored?.secret_id === info.secret_id) return describeSecret(stored);
       throw new AppError("secret_already_exists", `secret ${name} already exists`, {

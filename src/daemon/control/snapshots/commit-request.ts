@@ -26,6 +26,7 @@ import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { nodeOfSandbox } from "../sandboxes/cluster/locate.ts";
 import type { SnapshotDeps } from "./snapshots.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 export type CommitDeps = Omit<SnapshotDeps, "catalog" | "deletions" | "nodes"> & {
   readonly nodes: Nodes;
@@ -65,7 +66,7 @@ export async function submitCommit(
   if (request.tags !== undefined) assertUpgraded(nodes.all(), "a commit with tags");
   assertWritable(node_id, await findStorageForWrite(deps, node));
   targetNodes(nodes.all(), request.distribution_scope ?? []);
-  assertNoOther(records.list("job"), wanted);
+  assertNoOther(listActiveJobs(records), wanted);
   const job = { ...wanted, node_id };
   await records.update("job", id, (current) => {
     if (current === undefined) return job;

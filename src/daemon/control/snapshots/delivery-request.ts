@@ -24,7 +24,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { findStorageForWrite, type StorageForWriteDeps } from "../disk/storage-for-write.ts";
 import { pendingJob } from "../jobs/job-record.ts";
-import { listReplicas } from "../records/records.ts";
+import { listActiveJobs, listReplicas } from "../records/records.ts";
 import { operationEnd, operationId } from "./snapshots.ts";
 
 export type DeliveryDeps = NodeDeps<"clock" | "catalog" | "records" | "nodes"> &
@@ -66,7 +66,7 @@ export async function deliverSnapshot(
     return awaitResult(earlier);
   }
   const { carrier, targets, skipped } = await plan(deps, id, asked_nodes, request.boot);
-  assertNoOther(records.list("job"), wanted);
+  assertNoOther(listActiveJobs(records), wanted);
   const job: JobRecord = {
     ...wanted,
     node_id: carrier,

@@ -2,10 +2,26 @@
  * Finds the snapshot that an id or a name means. Unlike those of templates, names of snapshots are
  * not unique, and a name that several snapshots have means none of them.
  */
-import { AppError, isAppError, splitName, type TemplateRecord } from "../../../domain/index.ts";
+import {
+  defineIndex,
+  qualifiedName,
+  TEMPLATES_BY_NAME,
+  AppError,
+  isAppError,
+  splitName,
+  type TemplateRecord,
+} from "../../../domain/index.ts";
 import type { Records } from "../records/records.ts";
 
-type Reader = Pick<Records, "get" | "list">;
+type Reader = Pick<Records, "get" | "index">;
+
+const SNAPSHOTS_BY_SANDBOX_AND_NAME = defineIndex(
+  "template",
+  ({ kind, origin_sandbox_id, display_name }) =>
+    kind === "snapshot" && origin_sandbox_id && display_name
+      ? [qualifiedName(origin_sandbox_id, display_name)]
+      : [],
+);
 
 /** Snapshots that an error names. */
 const MAX_NAMED = 5;
@@ -52,7 +68,11 @@ export function idOfSnapshot(records: Reader, reference: string, sandboxId?: str
   if (name === "") return reference;
   const isOfSandbox = (template: TemplateRecord) =>
     sandboxId !== undefined && template.origin_sandbox_id === sandboxId;
-  const named = [...records.list("template")].filter(
+  const candidates = new Set([
+    ...records.index(TEMPLATES_BY_NAME).list(qualifiedName(project, name)),
+    ...records.index(SNAPSHOTS_BY_SANDBOX_AND_NAME).list(qualifiedName(sandboxId ?? "", name)),
+  ]);
+  const named = [...candidates].filter(
     (template) =>
       template.kind === "snapshot" &&
       template.display_name === name &&

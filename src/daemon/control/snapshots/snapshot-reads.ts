@@ -1,5 +1,7 @@
 /** Reads snapshots of sandboxes and their operations, from this node's catalog. */
 import {
+  defineIndex,
+  ONLY_KEY,
   AppError,
   CLUSTER,
   SNAPSHOT_PAGE,
@@ -10,20 +12,19 @@ import {
   snapshotOperation,
   maySeeTemplate,
   templateSeenBy,
-  type Catalog,
   type SnapshotInfo,
   type SnapshotService,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import {
+  listNewestFirst,
+  toAgeKey,
   BY_AGE,
   keyOfToken,
   takePage,
   takeSortedPage,
   pageSize,
-  type Row,
 } from "../records/pages.ts";
-import { SortedIndex } from "../records/sort-order.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
 import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
@@ -37,31 +38,30 @@ export function findSnapshot(records: Pick<Records, "get">, id: string): Templat
   throw new AppError("snapshot_not_found", `snapshot ${JSON.stringify(id)} not found`);
 }
 
-/** Keeps the order of snapshots, newest first. Returns those behind a key that pass a test. */
-function createSnapshotList(catalog: Catalog) {
-  const getRecord = (id: string): TemplateRecord | undefined => {
-    const record = catalog.get(CLUSTER, "template", id)?.value;
-    return record?.kind === "snapshot" ? record : undefined;
-  };
-  const index = new SortedIndex(
-    [...catalog.list("template", { owner: CLUSTER })].flatMap(({ id }) => {
-      const record = getRecord(id);
-      return record === undefined ? [] : [{ id, created_at: record.created_at }];
-    }),
-  );
-  catalog.subscribe(({ kind, id }) => {
-    if (kind === "template") index.set(id, getRecord(id)?.created_at);
-  });
-  return function* (
-    after: string | undefined,
-    isWanted: (record: TemplateRecord) => boolean,
-  ): Generator<Row<TemplateRecord>> {
-    for (const { id, key } of index.from(after)) {
-      const item = getRecord(id);
-      if (item !== undefined && isWanted(item)) yield { key, item };
-    }
-  };
-}
+/** The filters that have keys, the most selective first. Filters ignore case. */
+const KEYED_FILTERS = ["snapshot_id", "sandbox_id", "name", "project"] as const;
+type KeyedFilter = Partial<Record<(typeof KEYED_FILTERS)[number], string | undefined>>;
+
+const toFilterKeys = (filter: KeyedFilter): string[] => [
+  ...KEYED_FILTERS.flatMap((field) =>
+    filter[field] ? `${field} ${filter[field].toLowerCase()}` : [],
+  ),
+  ONLY_KEY,
+];
+
+const SNAPSHOTS_BY_AGE = defineIndex(
+  "template",
+  ({ kind, template_id, origin_sandbox_id, display_name, project }) =>
+    kind === "snapshot"
+      ? toFilterKeys({
+          snapshot_id: template_id,
+          sandbox_id: origin_sandbox_id,
+          name: display_name,
+          project,
+        })
+      : [],
+  { getPosition: ({ created_at, template_id }) => toAgeKey(created_at, template_id) },
+);
 
 export function createSnapshotReads(
   deps: RefFactDeps & {
@@ -78,15 +78,17 @@ export function createSnapshotReads(
     }
     return snapshotInfo(record, listReplicas(catalog, record.template_id), refs, options);
   };
-  const newest = createSnapshotList(catalog);
   return {
     list({ limit, next_token, count_up_to, order, ...filter } = {}) {
       const tagged = catalog.get(CLUSTER, "tag", filter.snapshot_id ?? "")?.value?.template_id;
-      const isWanted = snapshotFilter(
-        tagged === undefined ? filter : { ...filter, snapshot_id: tagged },
-      );
+      const wanted = tagged === undefined ? filter : { ...filter, snapshot_id: tagged };
+      const isWanted = snapshotFilter(wanted);
+      const [key] = toFilterKeys(wanted);
       const token = next_token === "" ? undefined : next_token;
-      const rows = newest(order ? undefined : keyOfToken(token, BY_AGE), isWanted);
+      const rows = listNewestFirst(
+        (position) => catalog.index(SNAPSHOTS_BY_AGE).findBefore(key, position),
+        order ? undefined : keyOfToken(token, BY_AGE),
+      ).filter(({ item }) => isWanted(item));
       const size = pageSize(limit, SNAPSHOT_PAGE);
       const page = order
         ? takeSortedPage(rows, size, { order, next_token: token }, (record) => record)

@@ -6,6 +6,7 @@
  */
 import { join } from "node:path";
 import {
+  defineIndex,
   AppError,
   SCANNED_PER_TURN,
   abandonedDelivery,
@@ -67,6 +68,10 @@ const STORAGE_BACKEND = "local";
 
 /** Thrown when the operation's result can't be read now, so it has neither succeeded nor failed. */
 class ResultUnknown extends Error {}
+
+const ROLLBACKS_BY_SANDBOX = defineIndex("job", ({ operation, sandbox_id }) =>
+  operation === "SNAPSHOT_ROLLBACK" && sandbox_id !== undefined ? [sandbox_id] : [],
+);
 
 export class SnapshotsWorker {
   readonly #deps: SnapshotWorkDeps;
@@ -354,8 +359,9 @@ export class SnapshotsWorker {
       const why = replicas.whyUnusable(id) ?? "they are not on this node";
       throw new AppError("template_has_no_ready_replica", `the files of ${id}: ${why}`);
     }
-    const past = [...records.list("job")]
-      .filter((job) => job.operation === "SNAPSHOT_ROLLBACK" && job.sandbox_id === sandboxId)
+    const past = records
+      .index(ROLLBACKS_BY_SANDBOX)
+      .list(sandboxId)
       .map((job) => job.sandbox_gen ?? 0);
     const generation = Math.max(refs.nextGeneration(sandboxId), Math.max(0, ...past) + 1);
     const from_id = info.snapshot_id ?? info.template_id;

@@ -36,7 +36,7 @@ import type { Deletions } from "../templates/deletions.ts";
 import { findStorageForWrite, type StorageForWriteDeps } from "../disk/storage-for-write.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { failJob } from "../jobs/job-record.ts";
-import { listReplicas } from "../records/records.ts";
+import { listActiveJobs, listReplicas } from "../records/records.ts";
 import { nodeOfSandbox } from "../sandboxes/cluster/locate.ts";
 import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
@@ -150,7 +150,7 @@ export function createSnapshots(
     }
     const node_id = await nodeOfSandbox(deps, wanted.sandbox_id ?? "");
     await guard(node_id);
-    assertNoOther(records.list("job"), wanted);
+    assertNoOther(listActiveJobs(records), wanted);
     const job = { ...wanted, node_id };
     const written = await records.update("job", job.job_id, (current) => {
       if (current === undefined) return job;

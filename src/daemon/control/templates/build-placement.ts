@@ -7,12 +7,12 @@ import {
   type ReservedBuild,
   type StoredBuild,
   candidateOrder,
-  isActiveJob,
   newTemplateId,
   qualifiedName,
   rendezvousWeight,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 /** One id in N suits a given node of N, so all attempts fail less than once in 10^8 builds. */
 const MAX_ATTEMPTS_PER_NODE = 20;
@@ -37,8 +37,8 @@ function findBuilder(
   candidates: readonly string[],
 ): string | undefined {
   const counts = new Map<string | undefined, number>();
-  for (const job of records.list("job")) {
-    if (job.operation !== "BUILD" || !isActiveJob(job)) continue;
+  for (const job of listActiveJobs(records)) {
+    if (job.operation !== "BUILD") continue;
     const nodeId = job.worked_by || candidateOrder(job.template_id, candidates)[0];
     counts.set(nodeId, (counts.get(nodeId) ?? 0) + 1);
   }

@@ -48,6 +48,7 @@ import { type ImageParentDeps, findGivenImage } from "./image-parents.ts";
 import { toBuiltImage } from "./image-templates.ts";
 import { checkPlatform } from "./platforms.ts";
 import { type UnchangedBuildDeps, reuseImage, toBuildKey } from "./unchanged-builds.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 export interface BuildRequestDeps
   extends UnchangedBuildDeps, ImageParentDeps, NodeDeps<"clock" | "random" | "nodes"> {
@@ -183,10 +184,10 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
   if (name === "") return;
   const { records, cancelJob } = deps;
   const own = records.get("job", jobId);
-  for (const job of [...records.list("job")]) {
+  for (const job of listActiveJobs(records)) {
     const isSame = job.operation === "BUILD" && job.request?.display_name === name;
     if (job.project !== own?.project) continue;
-    if (!isSame || job.job_id === jobId || !isActiveJob(job)) continue;
+    if (!isSame || job.job_id === jobId) continue;
     if (job.created_at > (own?.created_at ?? "")) continue;
     // The newer build need not wait for the older build to end.
     void cancelJob(job.job_id, `the newer build ${jobId}`).catch(() => undefined);

@@ -3,6 +3,7 @@
  * when its node dies. The caller waits for the job's end.
  */
 import {
+  JOBS_BY_TEMPLATE,
   AppError,
   type CallContext,
   type CreateTemplateRequest,
@@ -46,7 +47,7 @@ export async function createTemplate(
   const { template_id: id } = prepared;
   const isUsed =
     (await records.read("template", id)) !== undefined ||
-    [...records.list("job")].some((job) => job.template_id === id);
+    records.index(JOBS_BY_TEMPLATE).count(id) > 0;
   if (isUsed) {
     throw new AppError("template_already_exists", `template ${id} already exists`, {
       meta: { template_id: id },

@@ -5,6 +5,7 @@
  * one continues it.
  */
 import {
+  JOBS_BY_TEMPLATE,
   AppError,
   CLUSTER,
   type DeletionClaim,
@@ -211,7 +212,7 @@ class ClusterDeletions implements Deletions {
   }
 
   #jobs(templateId: string) {
-    return [...this.#deps.records.list("job")].filter((job) => job.template_id === templateId);
+    return this.#deps.records.index(JOBS_BY_TEMPLATE).list(templateId);
   }
 
   /**

@@ -1,16 +1,18 @@
 /** Finds or builds the small template without files in which temporary guests run. */
 import {
+  defineIndex,
+  toProjectKey,
   AppError,
   type BuildTemplateRequest,
   type CallContext,
   SCRATCH,
   findMinMemoryMib,
-  isActiveJob,
   isInService,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { jobEndInTime } from "../jobs/job-end.ts";
 import { type BuildRequestDeps, submitBuild } from "./build-request.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 const REQUEST: BuildTemplateRequest = {
   stages: [{ image: SCRATCH, steps: [] }],
@@ -18,6 +20,10 @@ const REQUEST: BuildTemplateRequest = {
   cpu: "1000m",
   writable_layer_size: "64Mi",
 };
+
+const EMPTY_IMAGES = defineIndex("template", (template) =>
+  template.purpose === "empty" ? [toProjectKey(template)] : [],
+);
 
 /** @throws AppError as `TemplateService.ensureEmptyImage` */
 export async function ensureEmptyImage(
@@ -28,20 +34,21 @@ export async function ensureEmptyImage(
   const project = context.caller?.project;
   const isOwn = (record: { project?: string; variant_of?: string }) =>
     record.project === project && record.variant_of === undefined;
-  const known = [...records.list("template")].find(
-    (template) =>
-      isOwn(template) &&
-      template.purpose === "empty" &&
-      isInService(template) &&
-      deps.isAvailable(records.get("artifact", template.artifact_id ?? "")) &&
-      deps.canStart(template.template_id),
-  );
+  const known = records
+    .index(EMPTY_IMAGES)
+    .list(toProjectKey({ project }))
+    .find(
+      (template) =>
+        isOwn(template) &&
+        isInService(template) &&
+        deps.isAvailable(records.get("artifact", template.artifact_id ?? "")) &&
+        deps.canStart(template.template_id),
+    );
   if (known !== undefined) return known.template_id;
   const request = { ...REQUEST, memory: `${findMinMemoryMib(deps.nodes.all())}Mi` };
   const begun =
-    [...records.list("job")].find(
-      (job) => isOwn(job) && job.purpose === "empty" && isActiveJob(job),
-    ) ?? records.get("job", await submitBuild(deps, request, context, undefined, "empty"));
+    listActiveJobs(records).find((job) => isOwn(job) && job.purpose === "empty") ??
+    records.get("job", await submitBuild(deps, request, context, undefined, "empty"));
   const ended = begun && (await jobEndInTime(deps, begun, context.signal));
   if (ended?.status !== "READY") {
     const why = ended?.error_message || "its job has not ended";

@@ -8,7 +8,6 @@ import {
   type CallContext,
   type ImageTemplate,
   type TemplateRecord,
-  isActiveJob,
   isInService,
   storedBuild,
   toGuestSize,
@@ -16,7 +15,8 @@ import {
 } from "../../../domain/index.ts";
 import { type BuildRequestDeps, submitBuild } from "./build-request.ts";
 import { assertMayConvert, describeImage } from "./image-templates.ts";
-import { toBuildKey } from "./unchanged-builds.ts";
+import { listBuiltImages, toBuildKey } from "./unchanged-builds.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 /** The image has the template's files and size, and expires when it is unused. */
 export async function ensureIdleImage(
@@ -43,12 +43,12 @@ export async function ensureIdleImage(
   const key = toBuildKey(storedBuild(build), undefined);
   const hasKey = (made: Pick<TemplateRecord, "project" | "image">) =>
     made.project === project && made.image?.build_key === key;
-  const ready = [...records.list("template")].find(
-    (template) => hasKey(template) && isInService(template) && deps.canStart(template.template_id),
+  const ready = listBuiltImages(records, project, key).find(
+    (template) => isInService(template) && deps.canStart(template.template_id),
   );
   if (ready !== undefined) return { template_id: ready.template_id, ...described };
   assertMayConvert(context, `${template_id} must be converted to an image first`);
-  const active = [...records.list("job")].find((job) => hasKey(job) && isActiveJob(job));
+  const active = listActiveJobs(records).find(hasKey);
   const job_id =
     active?.job_id ?? (await submitBuild(deps, build, context, undefined, "derived image"));
   return { template_id: records.get("job", job_id)?.template_id ?? "", job_id, ...described };

@@ -5,6 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import {
+  defineIndex,
   type JobRecord,
   type TagChange,
   type TagRecord,
@@ -24,8 +25,8 @@ export interface ImageName {
 }
 
 export const DEFAULT_NAMESPACE = "docker.io/library/";
-/** Start of the ids of the records that pulls write. Those of given names begin with `image`. */
-const PULLED = "pulled";
+/** Starts of the ids of the records that pulls write, and of those of given names. */
+const [PULLED, GIVEN] = ["pulled", "image"];
 
 /** A reference has characters that a tag can't have. */
 function toRecordId(prefix: string, { project, image }: ImageName): string {
@@ -52,30 +53,34 @@ export const toImageReference = (tag: string): string =>
 
 const getRequestTime = (tag: TagRecord | undefined): string => tag?.history.at(-1)?.asked_at ?? "";
 
-/** Lists the records of a name, the latest first. The tags of `build -t` are among them. */
-export function listNameRecords(getTag: (id: string) => TagRecord | undefined, name: ImageName) {
-  const short = name.image.replace(DEFAULT_NAMESPACE, "");
-  const tags = short.includes("/") ? [] : new Set([short, short.replace(/:latest$/, "")]);
-  return [
-    ...Array.from(tags, (tag) => qualifiedName(name.project, tag)),
-    toRecordId("image", name),
-    toRecordId(PULLED, name),
-  ]
-    .flatMap((id) => getTag(id) ?? [])
-    .filter(({ image }) => image === name.image)
-    .sort((a, b) => Date.parse(getRequestTime(b)) - Date.parse(getRequestTime(a)));
-}
+const RECORDS_BY_NAME = defineIndex("tag", ({ name, image }) =>
+  image === undefined ? [] : [`${splitName(name).project ?? ""} ${image}`],
+);
 
-const readRecords = (records: Pick<Records, "get">, name: ImageName) =>
-  listNameRecords((id) => records.get("tag", id), name);
+/** Of records that a request has changed together, the tag of `build -t` is the first. */
+const toRank = (tag: TagRecord): number =>
+  isPullRecord(tag) ? 2 : Number(splitName(tag.name).name.startsWith(`${GIVEN}.`));
+
+/** Lists the records of a name, the latest first. The tags of `build -t` are among them. */
+export const listNameRecords = (
+  records: Pick<Records, "index">,
+  { project = "", image }: ImageName,
+): TagRecord[] =>
+  records
+    .index(RECORDS_BY_NAME)
+    .list(`${project} ${image}`)
+    .sort(
+      (a, b) =>
+        Date.parse(getRequestTime(b)) - Date.parse(getRequestTime(a)) || toRank(a) - toRank(b),
+    );
 
 /** Returns a time after the name's last change and after `times`, whatever clock has made those. */
 export function chooseRequestTime(
-  records: Pick<Records, "get">,
+  records: Pick<Records, "index">,
   name: ImageName,
   times: readonly string[],
 ): string {
-  const known = [...times, ...readRecords(records, name).map(getRequestTime)];
+  const known = [...times, ...listNameRecords(records, name).map(getRequestTime)];
   return new Date(Math.max(...known.map((time) => Date.parse(time) || 0)) + 1).toISOString();
 }
 
@@ -90,12 +95,12 @@ interface NameChange extends Pick<TagChange, "id" | "actor" | "at"> {
 
 /** Points the name to a template, unless a later request has moved the name. */
 export async function writeImageName(
-  records: Pick<Records, "get" | "update">,
+  records: Pick<Records, "index" | "update">,
   name: ImageName,
   { templateId, pulledDigest, tag, ...change }: NameChange,
 ): Promise<void> {
-  const own = tag ?? toRecordId(pulledDigest === undefined ? "image" : PULLED, name);
-  const existing = readRecords(records, name).map((record) => record.name);
+  const own = tag ?? toRecordId(pulledDigest === undefined ? GIVEN : PULLED, name);
+  const existing = listNameRecords(records, name).map((record) => record.name);
   // `run` reads the tag of `build -t` directly, so that tag must not be left behind by a crash.
   for (const id of new Set([...existing, own])) {
     const move = (current: TagRecord | undefined) => {
@@ -111,7 +116,7 @@ export async function writeImageName(
 }
 
 export async function deleteImageName(records: Records, name: ImageName): Promise<void> {
-  const ids = readRecords(records, name).map((record) => record.name);
+  const ids = listNameRecords(records, name).map((record) => record.name);
   for (const id of ids.reverse())
     await records.update("tag", id, (tag) => (tag ? DELETE : UNCHANGED), { everywhere: true });
 }

@@ -1,5 +1,7 @@
 /** Lists, names and removes the images of a project. */
 import {
+  defineIndex,
+  toProjectKey,
   AppError,
   type CallContext,
   type ImageInfo,
@@ -35,6 +37,10 @@ export interface ImageNameDeps extends NodeDeps<
 
 type Templates = Pick<TemplateService, "delete" | "showsValues">;
 
+const OWN_TEMPLATES = defineIndex("template", (template) =>
+  isOwnTemplate(template, template.project) ? [toProjectKey(template)] : [],
+);
+
 export class ImageNames {
   readonly #deps: ImageNameDeps;
   readonly #templates: Templates;
@@ -49,8 +55,9 @@ export class ImageNames {
   }
 
   list(): ImageInfo[] {
-    return [...this.#deps.records.list("template")]
-      .filter((template) => isOwnTemplate(template, this.#project))
+    return this.#deps.records
+      .index(OWN_TEMPLATES)
+      .list(toProjectKey({ project: this.#project }))
       .sort(newestFirst)
       .flatMap((template) => this.#describe(template));
   }

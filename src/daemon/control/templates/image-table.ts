@@ -4,6 +4,7 @@
  * was converted from it.
  */
 import {
+  defineIndex,
   CLUSTER,
   type Catalog,
   type TagRecord,
@@ -14,7 +15,6 @@ import {
   isShared,
   qualifiedName,
 } from "../../../domain/index.ts";
-import { KeyIndex, followKind } from "../records/key-index.ts";
 import { type ImageName, isPullRecord, listNameRecords } from "./image-name-records.ts";
 import {
   findConvertedDigest,
@@ -43,43 +43,32 @@ export const isOwnTemplate = (template: TemplateRecord, project: string | undefi
 export const newestFirst = (a: TemplateRecord, b: TemplateRecord) =>
   a.created_at < b.created_at ? 1 : -1;
 
+/** Templates by their project and each reference that may be that of their source. */
+export const TEMPLATES_BY_SOURCE = defineIndex("template", (template) => {
+  const repository = findRepository(template);
+  if (repository === undefined) return [];
+  const digests = [template.image?.digest, findStoredDigest(template)];
+  const pinned = digests.map((digest) => digest && `${repository}@${digest}`);
+  return [findSourceName(template), ...pinned].flatMap((reference) =>
+    reference ? qualifiedName(template.project, reference) : [],
+  );
+});
+
+/** The records of names, by the templates that they may mean. */
+const NAMES_BY_TEMPLATE = defineIndex("tag", ({ image, history }) =>
+  image === undefined ? [] : history.slice(-2).map((step) => step.template_id),
+);
+
 /** Each `docker run` looks its image up, so no lookup takes a pass over all images. */
 export class ImageTable {
   readonly #catalog: Catalog;
-  /** Templates by their project and each reference that may be that of their source. */
-  readonly #bySource: KeyIndex;
-  /** The records of names, by the templates that they may mean. */
-  readonly #records: KeyIndex;
 
   constructor(catalog: Catalog) {
     this.#catalog = catalog;
-    this.#bySource = new KeyIndex(catalog, {
-      ...followKind(catalog, "template"),
-      listKeys: (id) => {
-        const template = this.#getTemplate(id);
-        const repository = template && findRepository(template);
-        if (template === undefined || repository === undefined) return [];
-        const digests = [template.image?.digest, findStoredDigest(template)];
-        const pinned = digests.map((digest) => digest && `${repository}@${digest}`);
-        return [findSourceName(template), ...pinned].flatMap((reference) =>
-          reference ? qualifiedName(template.project, reference) : [],
-        );
-      },
-    });
-    this.#records = new KeyIndex(catalog, {
-      ...followKind(catalog, "tag"),
-      listKeys: (id) => {
-        const tag = this.#getTag(id);
-        return tag?.image === undefined
-          ? []
-          : tag.history.slice(-2).map((step) => step.template_id);
-      },
-    });
   }
 
   find(name: ImageName): NameEntry {
-    const sources = this.listFromSource(name);
-    const records = listNameRecords(this.#getTag, name);
+    const records = listNameRecords(this.#catalog, name);
     let step = this.#findLastStep(records[0]);
     const stored = this.#getTemplate(step?.template_id ?? "");
     const target = stored && isOwnTemplate(stored, name.project) ? stored : undefined;
@@ -90,6 +79,7 @@ export class ImageTable {
         .find(isPullRecord)
         ?.history.findLast((move) => move.pulled_digest !== undefined);
     }
+    const sources = this.listFromSource(name);
     if (step === undefined) return { template: sources[0] };
     // A newer image without a record of its name, such as an imported image, takes the name.
     const later = sources.find(
@@ -122,23 +112,30 @@ export class ImageTable {
   /** Lists the images that have come from this name or have this pinned reference, newest first. */
   listFromSource({ project, image }: ImageName): TemplateRecord[] {
     const isPinned = splitReference(image).digest !== undefined;
-    return [...this.#bySource.get(qualifiedName(project, image))]
-      .flatMap((id) => this.#getTemplate(id) ?? [])
+    return this.#catalog
+      .index(TEMPLATES_BY_SOURCE)
+      .list(qualifiedName(project, image))
       .filter((template) => isOwnTemplate(template, project) && isImage(template))
       .filter((template) => !isPinned || findPinnedReference(this.#catalog, template) === image)
       .sort(newestFirst);
   }
 
+  #hasName(template: TemplateRecord, image: string): boolean {
+    return image.includes("@")
+      ? findPinnedReference(this.#catalog, template) === image
+      : this.find({ project: template.project, image }).template?.template_id ===
+          template.template_id;
+  }
+
   /** Lists the names that mean the template. */
   listNames(template: TemplateRecord): string[] {
-    const { template_id, project } = template;
-    const stored = Array.from(this.#records.get(template_id), (id) => this.#getTag(id)?.image);
-    const isCurrent = (image: string) =>
-      image.includes("@")
-        ? findPinnedReference(this.#catalog, template) === image
-        : this.find({ project, image }).template?.template_id === template_id;
+    const { template_id } = template;
+    const stored = this.#catalog
+      .index(NAMES_BY_TEMPLATE)
+      .list(template_id)
+      .map(({ image }) => image);
     return [...new Set([...stored, findSourceName(template)])]
-      .flatMap((image) => (image !== undefined && isCurrent(image) ? image : []))
+      .flatMap((image) => (image !== undefined && this.#hasName(template, image) ? image : []))
       .sort();
   }
 
@@ -172,6 +169,4 @@ export class ImageTable {
   #getTemplate(id: string) {
     return this.#catalog.get(CLUSTER, "template", id)?.value;
   }
-
-  readonly #getTag = (id: string) => this.#catalog.get(CLUSTER, "tag", id)?.value;
 }

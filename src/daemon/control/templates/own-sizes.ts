@@ -1,5 +1,7 @@
 /** Finds out how much space the deletion of an on-demand template would free. */
 import {
+  defineIndex,
+  TEMPLATES_BY_ARTIFACT,
   CLUSTER,
   qualifiedName,
   sumParts,
@@ -9,44 +11,40 @@ import {
   type Catalog,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { KeyIndex, followKind } from "../records/key-index.ts";
 
 type SizeStore = Pick<ArtifactStore, "diskBytes">;
 
 /** A booted template also keeps the chunks that it shares with an on-demand template. */
-const keepsImage = (template: TemplateRecord | undefined): template is TemplateRecord =>
-  template?.kind === "template" && template.artifact_released !== true;
+const keepsImage = (template: TemplateRecord): boolean =>
+  template.kind === "template" && template.artifact_released !== true;
+
+function findArtifact(
+  catalog: Pick<Catalog, "get">,
+  template: TemplateRecord,
+): ArtifactRecord | undefined {
+  const artifact = catalog.get(CLUSTER, "artifact", template.artifact_id ?? "")?.value;
+  return artifact?.digest === "" ? undefined : artifact;
+}
+
+/** Templates by their owner and each part or digest of their image. */
+const TEMPLATES_BY_PART = defineIndex(
+  "template",
+  (template, { catalog }) => {
+    const artifact = keepsImage(template) ? findArtifact(catalog, template) : undefined;
+    if (artifact === undefined) return [];
+    const keys = [artifact.digest, ...toPartedImage(artifact).parts.map(({ key }) => key)];
+    return keys.map((key) => qualifiedName(template.project, key));
+  },
+  { follows: { kind: "artifact", by: TEMPLATES_BY_ARTIFACT } },
+);
 
 export class OwnSizes {
   readonly #catalog: Catalog;
   readonly #store: SizeStore;
-  /** Templates by their owner and each part or digest of their image. */
-  readonly #byPart: KeyIndex;
 
   constructor(catalog: Catalog, store: SizeStore) {
     this.#catalog = catalog;
     this.#store = store;
-    const templates = followKind(catalog, "template");
-    const find = (id: string) => {
-      const template = catalog.get(CLUSTER, "template", id)?.value;
-      return keepsImage(template) ? template : undefined;
-    };
-    const byArtifact = new KeyIndex(catalog, {
-      ...templates,
-      listKeys: (id) => [find(id)?.artifact_id ?? []].flat(),
-    });
-    this.#byPart = new KeyIndex(catalog, {
-      ...templates,
-      listChanged: (entry) =>
-        entry.kind === "artifact" ? byArtifact.get(entry.id) : templates.listChanged(entry),
-      listKeys: (id) => {
-        const template = find(id);
-        const artifact = this.#findArtifact(template);
-        if (artifact === undefined) return [];
-        const keys = [artifact.digest, ...toPartedImage(artifact).parts.map(({ key }) => key)];
-        return keys.map((key) => qualifiedName(template?.project, key));
-      },
-    });
   }
 
   /**
@@ -55,18 +53,14 @@ export class OwnSizes {
    */
   find(template: TemplateRecord): number | undefined {
     const isListed = template.on_demand === true && keepsImage(template);
-    const artifact = isListed ? this.#findArtifact(template) : undefined;
+    const artifact = isListed ? findArtifact(this.#catalog, template) : undefined;
     if (artifact === undefined) return undefined;
-    const isOwn = (key: string) => this.#byPart.get(qualifiedName(template.project, key)).size <= 1;
+    const users = this.#catalog.index(TEMPLATES_BY_PART);
+    const isOwn = (key: string) => users.count(qualifiedName(template.project, key)) <= 1;
     const { digest } = artifact;
     if (!isOwn(digest)) return 0;
     const measured = template.project === undefined ? this.#store.diskBytes(digest) : undefined;
     // The packs also have the filesystem's metadata, which the size of its files leaves out.
     return Math.min(artifact.data_bytes, measured ?? sumParts(toPartedImage(artifact), isOwn));
-  }
-
-  #findArtifact(template: TemplateRecord | undefined): ArtifactRecord | undefined {
-    const artifact = this.#catalog.get(CLUSTER, "artifact", template?.artifact_id ?? "")?.value;
-    return artifact?.digest === "" ? undefined : artifact;
   }
 }

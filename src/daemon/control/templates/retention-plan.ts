@@ -7,7 +7,6 @@ import {
   type RetentionPolicy,
   SCANNED_PER_TURN,
   type TemplateRecord,
-  isActiveJob,
   isDerived,
   isImage,
   isRetentionOff,
@@ -22,6 +21,7 @@ import {
 import { whyIrreplaceable, type IrreplaceableDeps } from "../artifacts/irreplaceable-files.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
+import { listActiveJobs } from "../records/records.ts";
 
 type PlanDeps = RefFactDeps & NodeDeps<"clock" | "records" | "projectSuspensions">;
 
@@ -95,7 +95,7 @@ export async function planAll(
 function retentionInput(deps: PlanDeps, templates: readonly TemplateRecord[]) {
   const { records, clock } = deps;
   const active = new Set<string>();
-  for (const job of records.list("job")) if (isActiveJob(job)) active.add(job.template_id);
+  for (const job of listActiveJobs(records)) active.add(job.template_id);
   return {
     templates,
     tags: records.list("tag"),

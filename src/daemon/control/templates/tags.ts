@@ -1,7 +1,7 @@
 /** Changes tags, names, labels and protection of templates, without creating anything again. */
 import {
+  TEMPLATES_BY_NAME,
   AppError,
-  CLUSTER,
   parseCommitRequest,
   parseStoredBuild,
   claimName,
@@ -44,6 +44,8 @@ import {
 import { findSourceName } from "./image-origin.ts";
 import { isNamedAfterSource } from "./image-parents.ts";
 import { findTag } from "./template-names.ts";
+import { TEMPLATES_BY_SOURCE } from "./image-table.ts";
+import { FORGOTTEN_TAGS, listTags } from "./tag-indexes.ts";
 
 export interface TagDeps extends NodeDeps<"clock" | "random" | "catalog" | "records"> {
   readonly templates: Pick<TemplateService, "get">;
@@ -101,13 +103,10 @@ export function createTagService(deps: TagDeps): TagService {
   };
   return {
     get,
-    list({ limit, next_token: after } = {}) {
+    list({ limit, next_token: after, ...filter } = {}) {
       const size = pageSize(limit);
       const items: TagRecord[] = [];
-      // The catalog is sorted by id, which is a tag's name.
-      const start = after === undefined ? {} : { after };
-      for (const { value } of catalog.list("tag", { owner: CLUSTER, ...start })) {
-        if (!isLive(value) || isPullRecord(value)) continue;
+      for (const value of listTags(catalog, filter, after)) {
         const last = items.at(-1);
         if (items.length === size && last !== undefined) return { items, next_token: last.name };
         items.push(value);
@@ -269,9 +268,10 @@ async function takeName(records: Records, id: string, change: TagChange): Promis
   const taken = (by: string) =>
     new AppError("name_taken", `${name} is the name of ${by}`, { meta: { template_id: by } });
   // Templates from early catalogs have names without a record.
-  const bearer = [...records.list("template")].find(
-    (template) => bearsName(template, name) && /READY$/.test(template.status),
-  );
+  const bearer = records
+    .index(TEMPLATES_BY_NAME)
+    .list(name)
+    .find((template) => bearsName(template, name) && /READY$/.test(template.status));
   const take = (current: TagRecord | undefined) => {
     const namedId = current?.template_id ?? bearer?.template_id ?? id;
     if (namedId !== id && records.get("template", namedId) !== undefined) throw taken(namedId);
@@ -282,7 +282,7 @@ async function takeName(records: Records, id: string, change: TagChange): Promis
 
 /** Releases the name. Older templates of that name don't get it back. */
 async function releaseName(records: Records, name: string, at: string): Promise<void> {
-  for (const template of [...records.list("template")]) {
+  for (const template of records.index(TEMPLATES_BY_NAME).list(name)) {
     if (!bearsName(template, name)) continue;
     await records.update("template", template.template_id, (current) =>
       current !== undefined && bearsName(current, name)
@@ -343,16 +343,13 @@ export async function claimTags(records: Records, job: JobRecord, at: string): P
  * new template yet.
  */
 export async function dropForgottenTags(records: Records): Promise<void> {
-  const isKnown = (id: string) => records.get("template", id) !== undefined;
-  const forgotten = [...records.list("tag")].filter((tag) => isForgotten(tag, isKnown));
-  // Without the record of its last pull, a name would mean an outdated image again.
-  const templates = forgotten.some(isPullRecord) ? [...records.list("template")] : [];
-  const sources = new Set(
-    templates.map((template) => qualifiedName(template.project, findSourceName(template) ?? "")),
-  );
-  for (const tag of forgotten) {
+  for (const tag of records.index(FORGOTTEN_TAGS).list()) {
     const { name, history, image = "" } = tag;
-    if (isPullRecord(tag) && sources.has(qualifiedName(splitName(name).project, image))) continue;
+    // Without the record of its last pull, a name would mean an outdated image again.
+    const sources = records
+      .index(TEMPLATES_BY_SOURCE)
+      .list(qualifiedName(splitName(name).project, image));
+    if (isPullRecord(tag) && sources.some((source) => findSourceName(source) === image)) continue;
     const gone = new Set<string>();
     for (const id of new Set(history.map((step) => step.template_id))) {
       const known = await records.read("template", id);

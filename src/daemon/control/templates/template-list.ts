@@ -4,6 +4,11 @@
  * items, because a view copies its replicas, which is too slow for thousands.
  */
 import {
+  defineIndex,
+  qualifiedName,
+  JOBS_BY_TEMPLATE,
+  pickLast,
+  type IndexRow,
   CLUSTER,
   JOB_STATUSES,
   TEMPLATE_STATUSES,
@@ -12,8 +17,6 @@ import {
   maySee,
   maySeeTemplate,
   type Build,
-  type Catalog,
-  type Entry,
   type JobRecord,
   type TemplateInfo,
   type TemplateRecord,
@@ -21,9 +24,8 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstRequestedAt } from "../jobs/find-jobs.ts";
-import { KeyIndex } from "../records/key-index.ts";
-import type { Row } from "../records/pages.ts";
-import { SortedIndex } from "../records/sort-order.ts";
+import { listNewestFirst, toAgeKey, type Row } from "../records/pages.ts";
+import { listOwnerKeys, listViewerKeys } from "./owner-keys.ts";
 
 export type ListedTemplate = Build &
   TemplatePurpose & {
@@ -43,12 +45,21 @@ export interface TemplateListDeps extends NodeDeps<"catalog"> {
   readonly toPseudoTemplate: (job: JobRecord) => TemplateInfo;
 }
 
+interface Selection {
+  readonly kind?: TemplateInfo["kind"] | undefined;
+  readonly project?: string | undefined;
+  readonly visible_to?: string | undefined;
+  readonly image_key?: string | undefined;
+  /** The qualified name that a template was given. */
+  readonly name?: string | undefined;
+}
+
 export interface TemplateList {
   /**
    * Templates and builds without a record behind `key`, newest first.
-   * @param imageKey leaves out templates that certainly have another key of an image
+   * @param selection leaves out most templates that do not match it
    */
-  from(key?: string, imageKey?: string): Iterable<Row<ListedTemplate>>;
+  from(key?: string, selection?: Selection): Iterable<Row<ListedTemplate>>;
   find(templateId: string): ListedTemplate | undefined;
   /** All of them in no order, each with the name that it was made for. */
   builds(): readonly Build[];
@@ -61,48 +72,77 @@ const givenName = (template: TemplateRecord): string => template.display_name ??
 const isLater = (a: JobRecord, b: JobRecord): boolean =>
   a.created_at === b.created_at ? a.job_id > b.job_id : a.created_at > b.created_at;
 
+/** Lists the keys under which `toSelectedKeys` finds a template. */
+function toListKeys(
+  template: Pick<TemplateRecord, "kind" | "project" | "shared" | "image" | "display_name">,
+): string[] {
+  const { kind, project, image, display_name: name } = template;
+  const keys = listOwnerKeys(template).map((owner) => `${kind} ${owner}`);
+  if (image?.key !== undefined) keys.push(`image ${image.key}`);
+  if (name && kind === "template") keys.push(`name ${qualifiedName(project, name)}`);
+  return keys;
+}
+
+function toSelectedKeys({ kind, project, visible_to, image_key, name }: Selection): string[] {
+  if (name !== undefined) return [`name ${name}`];
+  if (image_key !== undefined) return [`image ${image_key}`];
+  const owners = project === undefined ? listViewerKeys(visible_to) : [project];
+  return (kind === undefined ? ["template", "snapshot"] : [kind]).flatMap((listed) =>
+    owners.map((owner) => `${listed} ${owner}`),
+  );
+}
+
+const TEMPLATES_BY_AGE = defineIndex("template", toListKeys, {
+  // An import is new here, however old the template is.
+  getPosition: ({ imported_at, created_at, template_id }) =>
+    toAgeKey(imported_at ?? created_at, template_id),
+});
+
+/** The jobs of templates without a record. */
+const BUILDS_BY_AGE = defineIndex(
+  "job",
+  (job, { catalog }) => {
+    const { resource_type, template_id, project, image, request } = job;
+    if (resource_type !== "template" || catalog.get(CLUSTER, "template", template_id)?.value)
+      return [];
+    const display_name = request?.display_name ?? job.display_name;
+    return toListKeys({ kind: "template", project, image, display_name });
+  },
+  {
+    getPosition: ({ created_at, template_id }) => toAgeKey(created_at, template_id),
+    follows: { kind: "template", by: JOBS_BY_TEMPLATE },
+  },
+);
+
 export function createTemplateList(deps: TemplateListDeps): TemplateList {
   const { catalog } = deps;
   const getTemplate = (id: string) => catalog.get(CLUSTER, "template", id)?.value;
-  const builds = createBuilds(catalog);
-  const bornAt = (id: string): string | undefined => {
-    const template = getTemplate(id);
-    // An import is new here, however old the template is.
-    return template?.imported_at ?? template?.created_at ?? firstRequestedAt(builds.of(id));
-  };
-
-  const known = [...catalog.list("template", { owner: CLUSTER })].flatMap(
-    ({ value }) => value ?? [],
-  );
-  const ids = new Set([...known.map((template) => template.template_id), ...builds.templates()]);
-  const all = new SortedIndex([...ids].map((id) => ({ id, created_at: bornAt(id) ?? "" })));
+  const listJobs = (id: string) =>
+    catalog
+      .index(JOBS_BY_TEMPLATE)
+      .list(id)
+      .filter(({ resource_type }) => resource_type === "template");
+  /** Yields ids. A build has a row for each job, of which that of the first job counts. */
+  function* listIds(after?: string, selection: Selection = {}): Generator<Row<string>> {
+    const keys = toSelectedKeys(selection);
+    const findBefore = (position: string | undefined) =>
+      pickLast<IndexRow<TemplateRecord | JobRecord>>(
+        keys.flatMap((key) => [
+          catalog.index(TEMPLATES_BY_AGE).findBefore(key, position),
+          catalog.index(BUILDS_BY_AGE).findBefore(key, position),
+        ]),
+      );
+    for (const { key, item } of listNewestFirst(findBefore, after)) {
+      const { template_id: id, created_at } = item;
+      if (getTemplate(id) !== undefined || created_at === firstRequestedAt(listJobs(id)))
+        yield { key, item: id };
+    }
+  }
+  /** Each open status page reads this list, and most changes of the catalog leave it alone. */
   let unordered: readonly Build[] | undefined;
-  /** The template that the latest entry has changed. Later listeners can't find a deleted job's. */
-  let changedId: string | undefined;
-  catalog.subscribe((entry) => {
-    const id = (changedId = entry.kind === "template" ? entry.id : builds.note(entry));
-    if (id === undefined) return;
-    all.set(id, bornAt(id));
-    unordered = undefined;
+  catalog.subscribe(({ kind }) => {
+    if (kind === "template" || kind === "job") unordered = undefined;
   });
-
-  const byImageKey = new KeyIndex(catalog, {
-    list: () => Array.from(all.from(), ({ id }) => id),
-    listChanged: () => (changedId === undefined ? [] : [changedId]),
-    listKeys(id) {
-      const template = getTemplate(id);
-      const sources = template ? [template] : builds.of(id).map(deps.toPseudoTemplate);
-      return sources.flatMap((source) => source.image?.key ?? []);
-    },
-  });
-  /** Each pull looks for its image's templates, so that must not take a pass over all. */
-  const orderOf = (imageKey: string) =>
-    new SortedIndex(
-      [...byImageKey.get(imageKey)].flatMap((id) => {
-        const created_at = bornAt(id);
-        return created_at === undefined ? [] : { id, created_at };
-      }),
-    );
 
   const listed = (id: string, getName = deps.currentName): ListedTemplate | undefined => {
     const template = getTemplate(id);
@@ -127,7 +167,7 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
         view: () => deps.toView(template),
       };
     }
-    const jobs = builds.of(id);
+    const jobs = listJobs(id);
     const [first, ...others] = jobs;
     if (first === undefined) return undefined;
     const latest = others.reduce((a, b) => (isLater(b, a) ? b : a), first);
@@ -139,52 +179,17 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
   };
   return {
     find: (id) => listed(id),
-    listJobs: builds.of,
+    listJobs,
     builds: () =>
-      (unordered ??= Array.from(all.from(), ({ id }) => listed(id, givenName)).filter(
+      (unordered ??= Array.from(listIds(), ({ item: id }) => listed(id, givenName)).filter(
         (template): template is ListedTemplate =>
           template !== undefined && template.variant_of === undefined,
       )),
-    *from(key, imageKey) {
-      for (const entry of (imageKey === undefined ? all : orderOf(imageKey)).from(key)) {
-        const item = listed(entry.id);
-        if (item !== undefined) yield { key: entry.key, item };
+    *from(after, selection) {
+      for (const { key, item: id } of listIds(after, selection)) {
+        const item = listed(id);
+        if (item !== undefined) yield { key, item };
       }
-    },
-  };
-}
-
-/** Keeps the jobs of each template. */
-function createBuilds(catalog: Catalog) {
-  const byTemplate = new Map<string, Set<string>>();
-  const getTemplate = new Map<string, string>();
-  const add = ({ job_id, template_id, resource_type }: JobRecord): void => {
-    if (resource_type !== "template") return;
-    getTemplate.set(job_id, template_id);
-    const jobs = byTemplate.get(template_id) ?? new Set();
-    byTemplate.set(template_id, jobs.add(job_id));
-  };
-  for (const { value } of catalog.list("job", { owner: CLUSTER })) {
-    if (value !== undefined) add(value);
-  }
-  return {
-    templates: () => byTemplate.keys(),
-    of: (templateId: string): JobRecord[] =>
-      [...(byTemplate.get(templateId) ?? [])].flatMap(
-        (id) => catalog.get(CLUSTER, "job", id)?.value ?? [],
-      ),
-    /** Returns the template whose jobs have changed. */
-    note(entry: Entry): string | undefined {
-      if (entry.kind !== "job") return undefined;
-      const job = entry.value as JobRecord | undefined;
-      if (job !== undefined) add(job);
-      const templateId = getTemplate.get(entry.id);
-      if (job !== undefined || templateId === undefined) return templateId;
-      getTemplate.delete(entry.id);
-      const jobs = byTemplate.get(templateId);
-      jobs?.delete(entry.id);
-      if (jobs?.size === 0) byTemplate.delete(templateId);
-      return templateId;
     },
   };
 }

@@ -1,5 +1,6 @@
 /** Resolves names of templates, from this node's catalog. */
 import {
+  TAGS_BY_TEMPLATE,
   AppError,
   CLUSTER,
   ownsName,
@@ -47,9 +48,10 @@ export function templateNames(catalog: Catalog, templateId: string): NamedTempla
   const parent = catalog.get(CLUSTER, "template", template?.variant_of ?? "")?.value;
   if (parent !== undefined) return templateNames(catalog, parent.template_id);
   const name = template === undefined ? "" : displayName(catalog, template);
-  const tags = [...catalog.list("tag", { owner: CLUSTER })].flatMap(({ value }) =>
-    value?.template_id === templateId ? [value.name] : [],
-  );
+  const tags = catalog
+    .index(TAGS_BY_TEMPLATE)
+    .list(templateId)
+    .flatMap((tag) => (tag.template_id === templateId ? tag.name : []));
   const { kind = "template", project, shared } = template ?? {};
   const names = [
     ...new Set([templateId, ...(name === "" ? [] : [qualifiedName(project, name)]), ...tags]),

@@ -81,8 +81,6 @@ export interface TemplateReads extends Pick<
   readonly getImageTable: () => ImageTable;
 }
 
-const MAX_UNLISTED = 256;
-
 export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   const { catalog } = deps;
   const record = {
@@ -131,24 +129,17 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     toView: templateInfo,
     toPseudoTemplate: pseudoTemplate,
   });
-  /** Each start by E2B's clients tries several spellings of a name, and a search reads all. */
-  const unlisted = new Set<string>();
-  catalog.subscribe(({ kind }) => {
-    if (kind !== "refs") unlisted.clear();
-  });
   /** Finds builds without a record, and names that have no tag. */
   const findListed = (id: string): ListedTemplate | undefined => {
-    if (unlisted.has(id)) return undefined;
+    const build = templates.find(id);
+    if (build !== undefined) return build;
     let named: ListedTemplate | undefined;
-    for (const { item } of id === "" ? [] : templates.from()) {
-      if (item.template_id === id) return item;
-      if (item.kind !== "template" || qualifiedName(item.project, item.display_name) !== id)
-        continue;
-      if (item.display_name === "") continue;
+    for (const { item } of templates.from(undefined, { name: id })) {
+      // The name may belong to another template by now.
+      if (qualifiedName(item.project, item.display_name) !== id) continue;
       if (named === undefined || (named.status !== "READY" && item.status === "READY"))
         named = item;
     }
-    if (named === undefined && unlisted.size < MAX_UNLISTED) unlisted.add(id);
     return named;
   };
   const findTemplate = (idOrName: string): TemplateInfo => {
@@ -189,7 +180,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   return {
     list({ limit, next_token, count_up_to, order, ...filter } = {}) {
       const after = order ? undefined : keyOfToken(next_token, BY_AGE);
-      const listed = templates.from(after, filter.image_key);
+      const listed = templates.from(after, filter);
       const rows = matching(listed, templateFilter(filter, listNames));
       const page = order
         ? takeSortedPage(rows, pageSize(limit), { order, next_token }, toSortable)

@@ -3,6 +3,9 @@
  * Clients such as compose replace a container whenever the id of its image changes.
  */
 import {
+  defineIndex,
+  qualifiedName,
+  type TemplateRecord,
   type ArtifactRecord,
   type BuildStep,
   type JobRecord,
@@ -22,6 +25,7 @@ import { sha256 } from "../builds/step-cache.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { enterPhase, finishJob } from "../jobs/job-record.ts";
+import { type Records } from "../records/records.ts";
 
 export interface UnchangedBuildDeps extends NodeDeps<"records" | "catchUp"> {
   readonly jobLog: Pick<JobLog, "append">;
@@ -41,6 +45,20 @@ export function toBuildKey(build: StoredBuild, platform: string | undefined): st
   return sha256([sortKeys(content), platform ?? ""]);
 }
 
+/** Templates by their project and the key of their build. An image without a key has a blank one. */
+const IMAGES_BY_BUILD_KEY = defineIndex("template", (template) => {
+  const { project, image: { build_key = "", key } = {} } = template;
+  // An image with the key of a pull has come from its source, and not from a build.
+  const mayBeBuilt = build_key !== "" || (isImage(template) && key === undefined);
+  return mayBeBuilt ? [qualifiedName(project, build_key)] : [];
+});
+
+export const listBuiltImages = (
+  records: Pick<Records, "index">,
+  project: string | undefined,
+  buildKey = "",
+): TemplateRecord[] => records.index(IMAGES_BY_BUILD_KEY).list(qualifiedName(project, buildKey));
+
 const isForced = (build: StoredBuild): boolean =>
   build.force === true ||
   listAllStages(build).some(({ steps }) => steps.some(({ force }) => force === true));
@@ -48,8 +66,9 @@ const isForced = (build: StoredBuild): boolean =>
 /** Returns the newest, so that a build without the cache replaces the earlier results. */
 function findImage({ records }: UnchangedBuildDeps, job: JobRecord, build: StoredBuild) {
   const keyDeps = { getJob: (id: string) => records.get("job", id), toBuildKey };
-  return [...records.list("template")]
-    .filter((template) => template.project === job.project && template.variant_of === undefined)
+  return [job.image?.build_key, undefined]
+    .flatMap((key) => listBuiltImages(records, job.project, key))
+    .filter((template) => template.variant_of === undefined)
     .filter((template) => isImage(template) && isInService(template))
     .filter((template) => readBuildKey(keyDeps, template, build) === job.image?.build_key)
     .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))[0];

@@ -144,9 +144,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_busy", `volume ${key} is being ${activity}`);
       if (user.node_id !== self) needs.note(user);
     }
-    const wanted = volumes
-      .list()
-      .filter((volume) => key === undefined || volumeKey(volume) === key);
+    const wanted = key === undefined ? volumes.list() : [volumes.get(key) ?? []].flat();
     return Promise.all(wanted.map(describe));
   };
   /** The inventory stands in for nodes that do not respond. */

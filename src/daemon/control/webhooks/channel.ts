@@ -13,6 +13,10 @@ export class Channel {
   /** By webhook id. */
   readonly dispatchers = new Map<string, Dispatcher>();
 
+  /** The webhooks for which each subject has events, and the reverse. A webhook may be unknown yet. */
+  readonly #receivers = new Map<string, ReadonlySet<string>>();
+  readonly #subjects = new Map<string, Set<string>>();
+
   constructor(deps: DispatcherDeps) {
     this.#deps = deps;
     this.outboxes = deps.outboxes;
@@ -25,23 +29,34 @@ export class Channel {
 
   /** Call this when the subject's outbox has changed. */
   plan(subject: string): void {
-    if (this.dispatchers.size === 0) return;
     const outbox = this.outboxes.get(subject);
-    for (const dispatcher of this.dispatchers.values()) dispatcher.plan(subject, outbox);
+    const receivers = new Set(outbox.events.flatMap(({ to }) => to));
+    for (const id of receivers.union(this.#receivers.get(subject) ?? new Set<string>())) {
+      const subjects = this.#subjects.getOrInsertComputed(id, () => new Set());
+      if (receivers.has(id)) subjects.add(subject);
+      else if (subjects.delete(subject) && subjects.size === 0) this.#subjects.delete(id);
+      this.dispatchers.get(id)?.plan(subject, outbox);
+    }
+    if (receivers.size === 0) this.#receivers.delete(subject);
+    else this.#receivers.set(subject, receivers);
   }
 
-  /** Call this at the start, and when a webhook has changed. */
-  async followWebhooks(): Promise<void> {
-    const ids = this.#deps.webhooks().map(({ webhook_id }) => webhook_id);
-    for (const [id, dispatcher] of this.dispatchers) {
-      if (ids.includes(id)) continue;
-      this.dispatchers.delete(id);
-      void dispatcher.stop();
-    }
-    for (const id of ids) {
-      if (!this.dispatchers.has(id)) this.dispatchers.set(id, new Dispatcher(this.#deps, id));
-    }
+  /** Lists the subjects that have events for the webhook. */
+  listSubjects = (webhookId: string): string[] => [...(this.#subjects.get(webhookId) ?? [])];
+
+  /** Call this at the start. */
+  async planAll(): Promise<void> {
     await inSlices(this.#deps, this.outboxes.subjects(), (subject) => this.plan(subject));
+  }
+
+  /** Call this for each webhook at the start, and when one has changed or was removed. */
+  async followWebhook(id: string): Promise<void> {
+    if (this.#deps.webhooks.find(id) === undefined) {
+      void this.dispatchers.get(id)?.stop();
+      return void this.dispatchers.delete(id);
+    }
+    this.dispatchers.getOrInsertComputed(id, () => new Dispatcher(this.#deps, id));
+    await inSlices(this.#deps, this.listSubjects(id), (subject) => this.plan(subject));
   }
 
   /** Returns the outbox without the events of removed webhooks; the same object if it has none. */

@@ -146,7 +146,7 @@ export class Dispatcher {
 
   #webhook(): Webhook | undefined {
     if (this.#isStopped) return undefined;
-    return this.#deps.webhooks().find(({ webhook_id }) => webhook_id === this.#id);
+    return this.#deps.webhooks.find(this.#id);
   }
 
   /** Returns a text that changes with each claim of the event, and with each attempt at it. */

@@ -60,10 +60,11 @@ export class History {
     this.#set(webhook.webhook_id, { ...before, dropped: before.dropped + 1, failures });
   }
 
-  /** Forgets the webhooks that were removed. */
-  trim(): void {
-    const ids = this.#deps.webhooks().map(({ webhook_id }) => webhook_id);
-    for (const id of this.#kept.keys()) if (!ids.includes(id)) this.#set(id, undefined);
+  /** Forgets those of the webhooks that were removed. */
+  trim(ids: Iterable<string> = this.#kept.keys()): void {
+    for (const id of ids)
+      if (this.#kept.has(id) && this.#deps.webhooks.find(id) === undefined)
+        this.#set(id, undefined);
   }
 
   /** Never rejects: no delivery depends on the history. */

@@ -1,6 +1,7 @@
 /** Interfaces between the parts of this folder, and to the host. */
-import type { Outbox, Webhook } from "../../../domain/index.ts";
+import type { Outbox } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { WebhookTable } from "./webhook-table.ts";
 
 /** The outboxes of one kind of subjects. */
 export interface Outboxes {
@@ -52,7 +53,7 @@ export interface WebhookDeps extends NodeDeps<"nodeId" | "clock" | "random" | "l
   /** Sends one request within `WEBHOOK_LIMITS.responseMs`. Never rejects. */
   readonly post: (request: Post) => Promise<PostResult>;
   /** The webhooks that this node knows now. */
-  readonly webhooks: () => readonly Webhook[];
+  readonly webhooks: WebhookTable;
   /** Aborts when the daemon stops. */
   readonly stopping: AbortSignal;
 }

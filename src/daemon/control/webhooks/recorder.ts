@@ -93,7 +93,7 @@ export class Recorder {
 
   async #write(subject: string, observation: PendingObservation): Promise<void> {
     const { outboxes, history, webhooks } = this.#deps;
-    if (webhooks().length === 0 || !isNews(outboxes.get(subject), observation.seen)) return;
+    if (webhooks.isEmpty() || !isNews(outboxes.get(subject), observation.seen)) return;
     let drops: Drop[] = [];
     await outboxes.update(subject, (outbox) => {
       drops = [];
@@ -115,7 +115,9 @@ export class Recorder {
     const next = withObserved(outbox, seen, (type, data) => {
       const event = { id: newEventId(random), type };
       const to: string[] = [];
-      for (const webhook of webhooks().filter((webhook) => receivesEvent(webhook, type, data))) {
+      for (const webhook of webhooks
+        .listFor(data)
+        .filter((webhook) => receivesEvent(webhook, type, data))) {
         if (webhook.e2b !== undefined && !toLifecycleType(type, outbox.state)) continue;
         const error = "too many events wait for this webhook already";
         if (hasCapacity(webhook.webhook_id, eventProject(data))) to.push(webhook.webhook_id);
@@ -127,7 +129,7 @@ export class Recorder {
     // The oldest events are dropped, because only the webhooks that are furthest behind still wait
     // for them.
     for (const event of next.events.slice(0, -MAX_PER_SUBJECT)) {
-      for (const webhook of webhooks().filter((webhook) => event.to.includes(webhook.webhook_id))) {
+      for (const webhook of event.to.flatMap((id) => webhooks.find(id) ?? [])) {
         const attempts = event.failed[webhook.webhook_id]?.attempts ?? 0;
         const error = `${MAX_PER_SUBJECT} later events of its subject wait`;
         drops.push({ webhook, subject, event, attempts, error });

@@ -1,11 +1,9 @@
 /** Observes this node's sandboxes. */
 import {
-  TIMEOUT_EVENT,
   observeSandbox,
   type Observation,
   type ChangeEvent,
   type SandboxInfo,
-  type Webhook,
 } from "../../../domain/index.ts";
 import type { Channel } from "./channel.ts";
 import { inSlices } from "./retry.ts";
@@ -15,9 +13,6 @@ export interface SandboxWatchDeps extends WebhookDeps {
   readonly sandboxes: { list(): readonly SandboxInfo[]; ended(): readonly SandboxInfo[] };
 }
 
-export const wantsSandboxes = ({ events }: Pick<Webhook, "events">): boolean =>
-  events.some((filter) => filter === "*" || filter.startsWith("sandbox."));
-
 export class SandboxWatch {
   readonly #deps: SandboxWatchDeps;
   readonly #channel: Channel;
@@ -26,6 +21,10 @@ export class SandboxWatch {
   constructor(deps: SandboxWatchDeps, channel: Channel) {
     this.#deps = deps;
     this.#channel = channel;
+  }
+
+  get isWatching(): boolean {
+    return this.#isWatching;
   }
 
   hear({ type, subject, data, node_id }: ChangeEvent): void {
@@ -49,10 +48,7 @@ export class SandboxWatch {
   catchUp(): void {
     const { webhooks, sandboxes } = this.#deps;
     const { outboxes, recorder } = this.#channel;
-    const [since] = webhooks()
-      .filter(wantsSandboxes)
-      .map((webhook) => webhook.sandboxes_since ?? webhook.created_at)
-      .sort();
+    const since = webhooks.findSandboxesSince();
     const wasWatching = this.#isWatching;
     this.#isWatching = since !== undefined;
     if (since === undefined || wasWatching) return;
@@ -70,14 +66,13 @@ export class SandboxWatch {
   }
 
   #observe(info: Partial<SandboxInfo>): Observation {
-    const withTimeout = this.#deps.webhooks().some(({ events }) => events.includes(TIMEOUT_EVENT));
-    return observeSandbox(info, withTimeout);
+    return observeSandbox(info, this.#deps.webhooks.wantsTimeouts());
   }
 
   /** Removes the events of removed webhooks, and the states when no webhook wants them. */
-  async sweep(): Promise<void> {
+  async sweep(subjects = this.#channel.outboxes.subjects()): Promise<void> {
     const { outboxes } = this.#channel;
-    await inSlices(this.#deps, outboxes.subjects(), (subject) =>
+    await inSlices(this.#deps, subjects, (subject) =>
       outboxes.update(subject, (outbox) => {
         const rest = this.#channel.withoutRemoved(outbox);
         return this.#isWatching || rest.state === undefined ? rest : { ...rest, state: undefined };

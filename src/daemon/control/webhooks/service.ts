@@ -6,7 +6,6 @@ import {
   WEBHOOK_SECRET_PREFIX,
   tokenNameSchema,
   webhookView,
-  maySee,
   projectField,
   qualifiedName,
   splitName,
@@ -20,8 +19,9 @@ import type { Records } from "../records/records.ts";
 import { newEventId, signedPost } from "./message.ts";
 import type { WebhookDeps } from "./ports.ts";
 import type { CollectProgress } from "./progress.ts";
-import { wantsSandboxes } from "./sandbox-watch.ts";
-import { wantsTemplates, type TemplateWatch } from "./template-watch.ts";
+import type { TemplateWatch } from "./template-watch.ts";
+import type { WithinLimit } from "../records/reservations.ts";
+import { wantsSandboxes, wantsTemplates } from "./webhook-table.ts";
 
 const SECRET_BYTES = 32;
 
@@ -29,6 +29,7 @@ export interface ServiceDeps extends WebhookDeps {
   readonly records: Records;
   readonly templates: TemplateWatch;
   readonly progress: CollectProgress;
+  readonly withinLimit: WithinLimit;
   /**
    * Refuses early what is certain. The addresses of names are checked at each delivery.
    * @throws AppError address_not_allowed
@@ -71,7 +72,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
   const find = async (name: string): Promise<Webhook> => {
     if (!tokenNameSchema.safeParse(splitName(name).name).success) throw notFound(name);
     const found =
-      webhooks().find((webhook) => webhook.name === name) ??
+      records.get("webhook", name) ??
       // Another node may have created it a moment ago.
       (await records.read("webhook", name));
     if (found === undefined) throw notFound(name);
@@ -82,13 +83,11 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
   };
 
   return {
-    list: (project) =>
-      progress(
-        webhooks().filter((webhook) => maySee({ project }, webhook)),
-        1,
-      ),
-    listE2b: () =>
-      webhooks().flatMap((webhook) => (webhook.e2b ? [{ ...webhook, e2b: webhook.e2b }] : [])),
+    list: (project) => progress(webhooks.list(project), 1),
+    listE2b: (project) =>
+      webhooks
+        .list(project)
+        .flatMap((webhook) => (webhook.e2b ? [{ ...webhook, e2b: webhook.e2b }] : [])),
     async info(name) {
       const { items, unanswered } = await progress(
         [await find(name)],
@@ -104,11 +103,6 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       const project = context.caller?.project;
       const name = qualifiedName(project, request.name);
       deps.assertMayCall({ project }, url);
-      const count = webhooks().filter((webhook) => webhook.project === project).length;
-      if (count >= WEBHOOK_LIMITS.webhooks) {
-        const text = `there are ${count} webhooks, which is the limit: remove one`;
-        throw new AppError("invalid_request", text);
-      }
       await prepareFor(events);
       const made = Buffer.from(random.bytes(SECRET_BYTES)).toString("base64");
       const { secret = WEBHOOK_SECRET_PREFIX + made } = request;
@@ -125,8 +119,8 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
         created_at: now(),
         created_by: context.actor.slice(0, 256),
       };
-      const written = await records.update("webhook", name, (record) =>
-        record === undefined ? webhook : undefined,
+      const written = await deps.withinLimit({ kind: "webhook", project }, name, () =>
+        records.update("webhook", name, (record) => (record === undefined ? webhook : undefined)),
       );
       if (written?.webhook_id !== webhook.webhook_id) {
         throw new AppError("webhook_name_taken", `there is a webhook ${name} already`);

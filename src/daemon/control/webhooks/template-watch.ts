@@ -16,7 +16,6 @@ import {
   type Observation,
   type Outbox,
   type TemplateRecord,
-  type Webhook,
 } from "../../../domain/index.ts";
 import type { Channel } from "./channel.ts";
 import { inSlices } from "./retry.ts";
@@ -27,9 +26,6 @@ export interface TemplateWatchDeps extends WebhookDeps {
   /** False while this node may lack records that others have. */
   readonly isInTouch: () => boolean;
 }
-
-export const wantsTemplates = ({ events }: Pick<Webhook, "events">): boolean =>
-  events.some((filter) => !filter.startsWith("sandbox."));
 
 function observed(entry: Entry | undefined): [subject: string, Observation] | undefined {
   // Receivers know a template under one id, whatever architectures it has.
@@ -55,13 +51,13 @@ export class TemplateWatch {
   }
 
   get isWatching(): boolean {
-    return this.#deps.webhooks().some(wantsTemplates);
+    return this.#deps.webhooks.wantsTemplates();
   }
 
   hear(entry: Entry): void {
     if (entry.kind !== "cluster") return this.#observe(entry);
     const subject = findCarriedId("outbox", entry);
-    if (subject === undefined || this.#deps.webhooks().length === 0) return;
+    if (subject === undefined) return;
     this.#channel.plan(subject);
     // A node that is behind may have added a state which the template has left again.
     this.#observe(this.#deps.catalog.get(CLUSTER, "template", subject));

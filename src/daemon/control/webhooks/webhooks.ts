@@ -3,8 +3,10 @@
  * webhook there is no timer, no record and no row.
  */
 import {
+  parseCarrier,
+  type ClusterConfig,
+  type Entry,
   findCarriedId,
-  type Webhook,
   type WebhookProgress,
   type WebhookService,
 } from "../../../domain/index.ts";
@@ -19,6 +21,7 @@ import { SandboxWatch, type SandboxWatchDeps } from "./sandbox-watch.ts";
 import { type ServiceDeps, createWebhookService } from "./service.ts";
 import { TemplateWatch, type TemplateWatchDeps } from "./template-watch.ts";
 import { WaitingEvents } from "./waiting-events.ts";
+import { WebhookTable } from "./webhook-table.ts";
 
 const SWEEP_MS = 5 * 60_000;
 /** Time for running requests at the daemon's shutdown. Their events are sent again otherwise. */
@@ -27,7 +30,7 @@ const STOP_MS = 1_000;
 export interface WebhooksDeps
   extends
     Omit<TemplateWatchDeps & SandboxWatchDeps, "webhooks" | "stopping">,
-    Pick<ServiceDeps, "assertMayCall">,
+    Pick<ServiceDeps, "assertMayCall" | "withinLimit">,
     NodeDeps<"records" | "hub" | "transport" | "members"> {
   readonly liveness: Pick<Liveness, "isUp">;
 }
@@ -44,8 +47,8 @@ export interface Webhooks {
 export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   const { catalog, records, hub, members, liveness, clock } = given;
   const stopping = new AbortController();
-  let webhooks: readonly Webhook[] = [];
-  const base = { ...given, webhooks: () => webhooks, stopping: stopping.signal };
+  const webhooks = new WebhookTable(records);
+  const base = { ...given, webhooks, stopping: stopping.signal };
   const history = new History(base, catalog);
   await history.load();
   const deps = { ...base, history };
@@ -64,32 +67,51 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   /** Plans a sweep while there may be something to remove. */
   const planSweep = (): void => {
     sweeps.forget();
-    const left = webhooks.length + shared.outboxes.subjects().length + rows.subjects().length;
-    if (left > 0) sweeps.addAfter(SWEEP_MS + shared.outboxes.turnMs("sweep"));
+    const hasOutboxes = () => shared.outboxes.subjects().length + rows.subjects().length > 0;
+    if (!webhooks.isEmpty() || hasOutboxes())
+      sweeps.addAfter(SWEEP_MS + shared.outboxes.turnMs("sweep"));
   };
-  const followWebhooks = (): void => {
-    webhooks = [...records.list("webhook")];
-    history.trim();
-    const planned = [shared.followWebhooks(), local.followWebhooks()];
+  const follow = (id: string) => [shared.followWebhook(id), local.followWebhook(id)];
+  let watchesTemplates = templates.isWatching;
+  const toId = (entry: Entry | undefined) =>
+    parseCarrier("webhook", entry?.value as ClusterConfig | undefined)?.webhook_id;
+  const followChange = (id: string | undefined, before: string | undefined): void => {
+    const changed = [...new Set([before ?? [], id ?? []].flat())];
+    history.trim(changed);
+    const work = changed.flatMap(follow);
+    // Only the first and the last webhook for a kind of subjects cause a pass over those subjects.
+    if (!watchesTemplates) work.push(templates.catchUp());
+    watchesTemplates = templates.isWatching;
+    const watchedSandboxes = sandboxes.isWatching;
     sandboxes.catchUp();
+    if (watchedSandboxes && !sandboxes.isWatching) work.push(sandboxes.sweep());
+    else if (before !== undefined && before !== id)
+      work.push(sandboxes.sweep(local.listSubjects(before)));
     // The next sweep repeats what fails here.
-    void Promise.allSettled([...planned, templates.catchUp(), sandboxes.sweep()]).then(planSweep);
+    void Promise.allSettled(work).then(planSweep);
   };
   const subscriptions = [
     hub.subscribe((event) => sandboxes.hear(event)),
-    catalog.subscribe((entry) => {
-      if (findCarriedId("webhook", entry) !== undefined) followWebhooks();
-      else templates.hear(entry);
+    catalog.subscribe((entry, previous) => {
+      if (findCarriedId("webhook", entry) === undefined) templates.hear(entry);
+      else followChange(toId(entry), toId(previous));
     }),
   ];
-  followWebhooks();
+  history.trim();
+  const planned = [
+    ...webhooks.list().flatMap(({ webhook_id }) => follow(webhook_id)),
+    shared.planAll(),
+    local.planAll(),
+  ];
+  sandboxes.catchUp();
+  void Promise.allSettled([...planned, templates.catchUp(), sandboxes.sweep()]).then(planSweep);
   const progress = shareProgress({ ...deps, shared, local });
   return {
     service: createWebhookService({ ...deps, templates, progress }),
     waitingEvents: new WaitingEvents(local),
     backlog: () =>
       Object.entries({ cluster: shared, node: local }).flatMap(([scope, { dispatchers }]) =>
-        webhooks.flatMap(({ webhook_id, name }) => {
+        webhooks.list().flatMap(({ webhook_id, name }) => {
           const found = dispatchers.get(webhook_id)?.progress(0);
           return found === undefined ? [] : [{ ...found, webhook: name, scope }];
         }),

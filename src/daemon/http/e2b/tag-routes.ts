@@ -84,10 +84,10 @@ const unassign: E2bRoute = {
   },
 };
 
-function* listStoredTags({ tags }: Services): Generator<TagRecord> {
+function* listStoredTags({ tags }: Services, stem: string): Generator<TagRecord> {
   let next: string | undefined;
   do {
-    const page = tags.list(next === undefined ? {} : { next_token: next });
+    const page = tags.list({ stem, next_token: next });
     yield* page.items;
     next = page.next_token;
   } while (next !== undefined);
@@ -99,7 +99,8 @@ export function findTags(services: Services, text: string): Map<string, TagRecor
   const dashed = toDashedName({ name: base, tag: DEFAULT_TAG });
   const exact: [string, TagRecord | undefined][] = [];
   const aliases: [string, TagRecord | undefined][] = [];
-  for (const stored of base === "" ? [] : listStoredTags(services)) {
+  const stems = base === "" ? [] : [...new Set([dashed, toBareTagName(base)])];
+  for (const stored of stems.flatMap((stem) => [...listStoredTags(services, stem)])) {
     const { name, tag } = parseName(stored.name);
     if (name === toBareTagName(base)) exact.push([tag, stored]);
     else if (tag === DEFAULT_TAG && `${name}-`.startsWith(`${dashed}-`)) {

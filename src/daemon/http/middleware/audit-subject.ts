@@ -38,7 +38,7 @@ function findId(services: Services, { noun, text }: NamedInPath): string | undef
     case "snapshots":
       return services.snapshots.get(text).snapshot_id;
     case "tokens":
-      return services.accessTokens.list().items.find(({ name }) => name === text)?.token_id;
+      return services.accessTokens.findId(text);
     case "nodes":
       return services.nodes.get(text).node_id;
     default:

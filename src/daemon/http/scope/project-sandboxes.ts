@@ -76,7 +76,7 @@ export function projectNetworks(scope: ProjectScope): NetworkService {
   const { reference: own } = scope;
   const { networks } = scope.services;
   return {
-    list: () => networks.list().filter((network) => maySee(scope, network)),
+    list: () => networks.list(scope.project),
     get: (name) => networks.get(own(name)),
     create: (request, context) => networks.create(request, context),
     delete: (name, ...rest) => networks.delete(own(name), ...rest),
@@ -92,7 +92,7 @@ export function projectSecrets(scope: ProjectScope): SecretService {
   const { reference: own } = scope;
   const { secrets } = scope.services;
   return {
-    list: () => secrets.list().filter((secret) => maySee(scope, secret)),
+    list: () => secrets.list(scope.project),
     get: (name) => secrets.get(own(name)),
     listUsers: (name) => secrets.listUsers(own(name)),
     create: (request, context) => secrets.create(request, context),

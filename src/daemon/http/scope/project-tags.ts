@@ -1,10 +1,10 @@
 /** Tags as a project sees them: its own by their bare names, and those of shared templates. */
 import {
+  type TagFilter,
   AppError,
   LIMITS,
   qualifiedName,
   splitName,
-  type PageRequest,
   type TagRecord,
   type TagService,
 } from "../../../domain/index.ts";
@@ -25,11 +25,19 @@ function seenBy(scope: ProjectScope, tag: TagRecord): TagRecord | undefined {
   return { ...tag, history };
 }
 
-function listTags(scope: ProjectScope, { limit = LIMITS.pageDefault, next_token }: PageRequest) {
+function listTags(
+  scope: ProjectScope,
+  { limit = LIMITS.pageDefault, next_token, stem }: TagFilter,
+) {
   const items: TagRecord[] = [];
   let [after, last] = [next_token, ""];
   do {
-    const page = scope.services.tags.list({ limit: LIMITS.pageMax, next_token: after });
+    const page = scope.services.tags.list({
+      limit: Math.min(limit + 1, LIMITS.pageMax),
+      next_token: after,
+      visible_to: scope.project,
+      stem,
+    });
     for (const tag of page.items) {
       const seen = seenBy(scope, tag);
       if (seen === undefined) continue;

@@ -12,11 +12,7 @@ export function projectWebhooks(webhooks: WebhookService, project: string): Webh
       const list = await webhooks.list(project);
       return { ...list, items: list.items.map(bare) };
     },
-    listE2b: () =>
-      webhooks
-        .listE2b()
-        .filter((webhook) => webhook.project === project)
-        .map(bare),
+    listE2b: () => webhooks.listE2b(project).map(bare),
     info: async (name) => bare(await webhooks.info(own(name))),
     create: async (request, context) => bare(await webhooks.create(request, context)),
     change: async (name, request) => bare(await webhooks.change(own(name), request)),

@@ -266,21 +266,39 @@ export const findGateway = ({
 }: Pick<NetworkRecord, "subnet" | "gateway">): string =>
   gateway ?? toAddressText(parseSubnet(subnet).first + 1);
 
+/** The addresses of the subnets that `chooseSubnet` gives out. */
+const BLOCK_SIZE = 256;
+
+const toBlock = (address: number, size: number): string => `${address - (address % size)}+${size}`;
+
+/** Names the subnet, or for a smaller subnet the 256 addresses around it. */
+export function toSubnetBlock(subnet: string): string {
+  const { first, size } = parseSubnet(subnet);
+  return toBlock(first, Math.max(size, BLOCK_SIZE));
+}
+
 /**
  * The search begins at a place that follows from the name, so that nodes seldom choose the same
  * subnet at the same time.
+ * @param isTaken reports whether another network has this result of `toSubnetBlock`
  * @throws AppError no_capacity
  */
-export function chooseSubnet(name: string, others: readonly NetworkRecord[]): string {
-  const start = name
-    .split("")
-    .reduce((hash, letter) => (hash * 31 + letter.charCodeAt(0)) % POOL.count, 0);
-  const taken = others.map(({ subnet }) => parseSubnet(subnet));
+export function chooseSubnet(name: string, isTaken: (block: string) => boolean): string {
+  const hashName = (factor: number) =>
+    name.split("").reduce((hash, letter) => (hash * factor + letter.charCodeAt(0)) % POOL.count, 0);
+  // Similar names begin at adjacent places, and would otherwise all search the same taken range.
+  // An odd stride reaches every subnet of a pool.
+  const [start, stride] = [hashName(31), 2 * ((hashName(101) * 389) % POOL.count) + 1];
+  const isFree = (address: number): boolean => {
+    for (let size = BLOCK_SIZE; size <= 2 ** 32; size *= 2)
+      if (isTaken(toBlock(address, size))) return false;
+    return true;
+  };
   for (const pool of [POOL, SECOND_POOL]) {
     for (let step = 0; step < pool.count; step++) {
-      const first = toAddressNumber(pool.first) + ((start + step) % pool.count) * 256;
-      if (taken.every((taken) => taken.first >= first + 256 || taken.first + taken.size <= first))
-        return `${toAddressText(first)}/24`;
+      const first =
+        toAddressNumber(pool.first) + ((start + step * stride) % pool.count) * BLOCK_SIZE;
+      if (isFree(first)) return `${toAddressText(first)}/24`;
     }
   }
   throw new AppError("no_capacity", "all subnets are taken: delete networks, or name a subnet");
@@ -336,18 +354,12 @@ export function addMember(
 /** Returns the network, and all that are connected to it through members. */
 export function findEnvironment(
   first: NetworkRecord,
-  all: readonly NetworkRecord[],
+  listByMember: (sandboxId: string) => readonly NetworkRecord[],
 ): NetworkRecord[] {
   const found = new Map([[first.network_id, first]]);
   for (const { members } of found.values()) {
-    const ids = new Set(members.map(({ sandbox_id }) => sandbox_id));
-    for (const other of all) {
-      if (
-        other.project === first.project &&
-        !found.has(other.network_id) &&
-        other.members.some(({ sandbox_id }) => ids.has(sandbox_id))
-      )
-        found.set(other.network_id, other);
+    for (const other of members.flatMap(({ sandbox_id }) => listByMember(sandbox_id))) {
+      if (other.project === first.project) found.getOrInsert(other.network_id, other);
     }
   }
   return [...found.values()];

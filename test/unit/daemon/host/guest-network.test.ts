@@ -11,7 +11,7 @@ import {
 } from "../../../../src/daemon/host/guest-network.ts";
 import { WorkQueues } from "../../../../src/system/work/work-queues.ts";
 import { recordingLog } from "../../../support/source-ports.ts";
-import type { Catalog } from "../../../../src/domain/index.ts";
+import { CONFIG_ID, type Catalog } from "../../../../src/domain/index.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-guest-network-"));
 afterAll(() => rmSync(dir, { recursive: true }));
@@ -67,8 +67,9 @@ test("the addresses of the host and of the members are followed", async () => {
     a: { addresses: ["/ip6/2600::1/tcp/7331"] },
   };
   const values = { cluster: { members }, node: { node_ip: "11.0.0.2" } };
-  let onEntry: (entry: { kind: string }) => void = () => undefined;
+  let onEntry: (entry: { kind: string; id: string }) => void = () => undefined;
   const catalog = {
+    get: () => ({ value: values.cluster }),
     list: (kind: keyof typeof values) => [{ value: values[kind] }],
     subscribe: (listener: typeof onEntry) => ((onEntry = listener), () => undefined),
   } as unknown as Catalog;
@@ -86,8 +87,8 @@ test("the addresses of the host and of the members are followed", async () => {
   const seen: boolean[] = [];
   watcher.onChange(() => seen.push(watcher.current().hosts.includes("11.0.0.4")));
   members["b"] = { addresses: ["/ip4/11.0.0.4/tcp/7331"] };
-  onEntry({ kind: "cluster" });
-  onEntry({ kind: "cluster" });
+  onEntry({ kind: "cluster", id: CONFIG_ID });
+  onEntry({ kind: "cluster", id: CONFIG_ID });
   watcher.stop();
   expect(seen).toEqual([true]);
 });

@@ -3,6 +3,7 @@
  * in every inventory. If the node returns, `StaleCopies` removes the subject there.
  */
 import {
+  NETWORKS_BY_MEMBER,
   AppError,
   assertMayWorkIn,
   isAppError,
@@ -197,7 +198,10 @@ export class AbsentDeletions {
     const { records } = this.#deps;
     const stays = (member: NetworkMember) =>
       member.sandbox_id !== sandbox_id || member.created_at !== created_at;
-    const joined = [...records.list("network")].filter(({ members }) => !members.every(stays));
+    const joined = records
+      .index(NETWORKS_BY_MEMBER)
+      .list(sandbox_id)
+      .filter(({ members }) => !members.every(stays));
     await Promise.allSettled(
       joined.map((network) =>
         records.update(

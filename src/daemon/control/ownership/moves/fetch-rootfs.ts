@@ -1,5 +1,5 @@
 /** Makes the image of an arriving sandbox, or of a checkpoint, usable on this node. */
-import type { ArtifactRecord } from "../../../../domain/index.ts";
+import { TEMPLATES_BY_ARTIFACT, type ArtifactRecord } from "../../../../domain/index.ts";
 import type { MovesDeps } from "./deps.ts";
 
 /** The chunks of an on-demand image are fetched only when a guest reads them. */
@@ -18,8 +18,9 @@ export async function fetchRootfs(
   const isOnDemand =
     driver.capabilities.onDemand &&
     store.find(artifact_id)?.digest !== digest &&
-    [...records.list("template")].some(
-      (template) => template.artifact_id === artifact_id && template.on_demand,
-    );
+    records
+      .index(TEMPLATES_BY_ARTIFACT)
+      .list(artifact_id)
+      .some((template) => template.artifact_id === artifact_id && template.on_demand);
   await (isOnDemand ? chunks.prepare(artifact, options) : swarm.fetch(artifact, options));
 }

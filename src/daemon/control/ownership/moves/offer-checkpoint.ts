@@ -1,5 +1,6 @@
 /** Makes the checkpoint of a subject from the driver's export and the images of its volumes. */
 import {
+  ARTIFACTS_BY_DIGEST,
   AppError,
   DamagedFile,
   allEnded,
@@ -81,8 +82,8 @@ export async function offerCheckpoint(deps: Deps, captured: Captured): Promise<O
 function findArtifact({ records }: Deps, info: SandboxInfo, digest: string): string {
   const usual = records.get("template", originSnapshotId(info))?.artifact_id ?? "";
   if (records.get("artifact", usual)?.digest === digest) return usual;
-  for (const artifact of records.list("artifact")) {
-    if (artifact.digest === digest && artifact.status === "READY") return artifact.artifact_id;
+  for (const artifact of records.index(ARTIFACTS_BY_DIGEST).list(digest)) {
+    if (artifact.status === "READY") return artifact.artifact_id;
   }
   const what = `the cluster has no record of the image of sandbox ${info.sandbox_id}`;
   throw new AppError("artifact_not_found", what);

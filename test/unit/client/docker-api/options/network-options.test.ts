@@ -9,6 +9,7 @@ import {
   addMember,
   assertWithinSubnet,
   chooseSubnet,
+  toSubnetBlock,
   createNetworkSchema,
 } from "../../../../../src/domain/index.ts";
 
@@ -74,6 +75,6 @@ test("IPv6 gives a warning, and the IPv4 subnet counts", () => {
 });
 
 test("a network gets a subnet although another network has all of 10.0.0.0/8", () => {
-  const others = [{ subnet: "10.0.0.0/8" }] as NetworkRecord[];
-  expect(chooseSubnet("shop", others)).toMatch(/^172\.2[0-3]\.\d+\.0\/24$/);
+  const isTaken = (block: string) => block === toSubnetBlock("10.0.0.0/8");
+  expect(chooseSubnet("shop", isTaken)).toMatch(/^172\.2[0-3]\.\d+\.0\/24$/);
 });

@@ -9,7 +9,7 @@ import type { Records } from "../../../../../src/daemon/control/records/records.
 import { CLUSTER, LIMITS, type Catalog } from "../../../../../src/domain/index.ts";
 import { openCatalog } from "../../../../../src/storage/index.ts";
 import { realRandom } from "../../../../support/http-app.ts";
-import { memoryRecords } from "../../../../support/records.ts";
+import { withoutLimit, memoryRecords } from "../../../../support/records.ts";
 import { manualClock, memoryDatabase, recordedLog } from "../../../../support/storage.ts";
 
 const me = { requestId: "r", actor: "socket" };
@@ -24,6 +24,7 @@ const open = async () => {
   const made = createAccessTokens({
     projects: { read: (name) => Promise.reject(new Error(name)) },
     withName: (_kind, _name, work) => work(),
+    withinLimit: withoutLimit,
     catalog,
     records,
     clock,

@@ -8,6 +8,7 @@ import {
   PART_KEY_CHARACTERS,
   type CreateFromImageRequest,
 } from "../../../../../src/domain/index.ts";
+import { indexLists } from "../../../../support/records.ts";
 
 interface Case {
   readonly artifact?: Record<string, object>;
@@ -21,7 +22,7 @@ interface Case {
 function choose({ request, owner, isAllowed = true, ...stored }: Case) {
   const records = {
     get: (kind: keyof typeof stored, id: string) => stored[kind]?.[id],
-    list: (kind: keyof typeof stored) => Object.values(stored[kind] ?? {}),
+    index: indexLists(() => Object.values(stored.artifact ?? {})),
   } as unknown as SpecDeps["records"];
   return chooseSpec(
     { records, conversions: { isEnabled: isAllowed } },

@@ -298,7 +298,7 @@ async function collect(self: Node, members = ["a", "b"]) {
   const all = members.map((node_id) => ({ node_id, healthy: true, drained: false }));
   const clock = manualClock();
   const queues = createQueues(clock);
-  const nodes = { self, all: () => all } as never;
+  const nodes = { self, all: () => all, onChange: () => () => undefined } as never;
   const isInTouch = () => !apart.has(self);
   const worker = startGc({ ...sides[self], catalog, records: records(), nodes, queues, isInTouch });
   for (const ms of [500, 250]) {
@@ -310,33 +310,38 @@ async function collect(self: Node, members = ["a", "b"]) {
   return failures;
 }
 
-it("waits longer for changed replicas in a large catalog, but not for an artifact", async () => {
+it("checks only the artifacts that a change concerns, also those that a template has left", async () => {
   const { facts, cleanup, grace } = sides.a;
+  for (const id of ["rfs-1", "rfs-2", "rfs-3"]) await artifact(id, {});
+  for (const n of [1, 2, 3]) await template(`tpl-${n}`, { artifact_id: `rfs-${n}` });
   const clock = manualClock();
-  const reference = { kind: "template", id: "tpl-1", status: "READY", why: "" } as const;
-  const survey = async () => new Map([["rfs-0", Array.from({ length: 10_000 }, () => reference)]]);
+  const checked = new Set<string>();
+  const findReferences = (id: string) => (checked.add(id), cleanup.findReferences(id));
   const queues = createQueues(clock);
   const worker = startGc({
     catalog,
     records: records(),
     facts,
-    nodes: { self: "a", all: () => [] } as never,
-    cleanup: { ...cleanup, survey },
+    nodes: { self: "a", all: () => [], onChange: () => () => undefined } as never,
+    cleanup: { ...cleanup, findReferences },
     grace,
     queues,
     isInTouch: () => true,
   });
-  const delays = () => clock.timers.map(({ ms }) => ms).filter((ms) => ms < 20_000);
-  expect(clock.fire()).toBe(500);
-  await untilIdle(queues);
-  await replica("a", "tpl-1", "rfs-1");
-  await template("tpl-1", { artifact_id: "rfs-1" });
-  expect(delays()).toEqual([5_000]);
-  await artifact("rfs-1", {});
-  await replica("a", "tpl-1", undefined);
-  expect(delays()).toEqual([500]);
+  const settle = async () => {
+    checked.clear();
+    fireUpTo(clock, 500);
+    await untilIdle(queues);
+    return [...checked].sort();
+  };
+  expect(await settle()).toEqual(["rfs-1", "rfs-2", "rfs-3"]);
+  // The first steps have changed the records.
+  await settle();
+  await template("tpl-1", { artifact_id: "rfs-2" });
+  expect(await settle()).toEqual(["rfs-1", "rfs-2"]);
+  await expect.poll(() => records().get("artifact", "rfs-1")?.unreferenced_at).toBeDefined();
   await worker.stop();
-  expect(delays()).toEqual([]);
+  expect(clock.timers).toEqual([]);
 });
 
 describe("a node that may lack references which other nodes know", () => {

@@ -7,6 +7,7 @@ import {
 import type { Entry, JobRecord } from "../../../../../src/domain/index.ts";
 import { createQueues } from "../../../../support/work.ts";
 import { manualClock } from "../../../../support/storage.ts";
+import { indexLists } from "../../../../support/records.ts";
 
 const node = (node_id: string, change = {}) => ({
   node_id,
@@ -57,7 +58,7 @@ test("a copy that fails is fetched after a pause, and one that is here is not", 
       },
     },
     records: {
-      list: () => jobs,
+      index: indexLists(() => jobs),
       get: (_: string, id: string) => jobs.find(({ job_id }) => job_id === id),
     } as never,
     nodes: {

@@ -15,6 +15,7 @@ import {
   type JobRecord,
 } from "../../../../../src/domain/index.ts";
 import { fakeClock, steadyRandom } from "../../../../support/source-ports.ts";
+import { memoryRecords, memoryCatalog } from "../../../../support/records.ts";
 
 const AT = "2026-01-01T00:00:00.000Z";
 const LATER = "2026-01-01T00:00:05.000Z";
@@ -214,12 +215,14 @@ describe("small rules", () => {
     expect(imageInfo("app@sha256:a", "sha256:a")).toBe("app@sha256:a");
     expect(imageInfo("app:1", "")).toBe("app:1");
   });
-  test("a template without a record is explained by its newest job", () => {
-    const jobs = [job()];
-    const why = () => withoutRecord({ list: () => jobs.values() as never }, "tpl-1").message;
+  test("a template without a record is explained by its newest job", async () => {
+    const records = memoryRecords(await memoryCatalog());
+    const add = (added: JobRecord) => records.update("job", added.job_id, () => added);
+    await add(job({ template_id: "tpl-1" }));
+    const why = () => withoutRecord(records, "tpl-1").message;
     expect(why()).toBe("template tpl-1 is still being created by its job");
     const later = { attempt_no: 2, status: "FAILED", error_message: "no such image" } as const;
-    jobs.push(job({ job_id: "j2", ...later }));
+    await add(job({ job_id: "j2", template_id: "tpl-1", ...later }));
     expect(why()).toBe("template tpl-1 was not created: no such image");
   });
 });

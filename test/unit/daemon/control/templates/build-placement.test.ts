@@ -6,6 +6,7 @@ import {
 } from "../../../../../src/daemon/control/templates/build-placement.ts";
 import { type JobRecord, candidateOrder } from "../../../../../src/domain/index.ts";
 import { aNode } from "../../../../support/fake-http-service.ts";
+import { indexLists } from "../../../../support/records.ts";
 
 type Deps = Parameters<typeof newBuildTemplateId>[0];
 
@@ -14,7 +15,7 @@ function createCluster(size: number) {
   const jobs: Partial<JobRecord>[] = [];
   const deps = {
     nodes: { all: () => nodes },
-    records: { list: () => jobs },
+    records: { index: indexLists(() => jobs) },
     random: { uuid: randomUUID, bytes: randomBytes },
   } as unknown as Deps;
   /** Returns the node that the election prefers for the build's template. */

@@ -21,7 +21,7 @@ import {
 import type { OpenedCatalog } from "../../../../../src/storage/index.ts";
 import { aJob } from "../../../../support/fake-http-service.ts";
 import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
-import { memoryRecords } from "../../../../support/records.ts";
+import { indexLists, memoryRecords } from "../../../../support/records.ts";
 import { manualClock, templateValue } from "../../../../support/storage.ts";
 
 /** Runs before each change of a record, with the kind of the record. */
@@ -151,7 +151,7 @@ function withHolderDown(build_key: string) {
   });
   const holding = { owner: "b", value: { complete: true } };
   return {
-    records: { get: (kind: string) => stored[kind], list: () => [] },
+    records: { get: (kind: string) => stored[kind], index: indexLists(() => []) },
     catalog: { list: (kind: string) => (kind === "holding" ? [holding] : []) },
     nodes: { self: "a", get, all: () => ["a", "b"].map(get), isMember: () => true },
     templates: { get: () => ({ template_id: "tpl-1" }) },
