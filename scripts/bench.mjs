@@ -51,6 +51,7 @@ const parts = {
   layers: async () => (await import("./bench/layers.mjs")).benchLayers(),
   move: async () => (await import("./bench/move.mjs")).benchMove(),
   scale: async () => (await import("./bench/scale.mjs")).benchScale(),
+  growth: async (groups) => (await import("./bench/growth.mjs")).benchGrowth(groups),
   lists: async () => (await import("./bench/lists.mjs")).benchLists(),
   inventory: async () => (await import("./bench/lists.mjs")).benchSandboxList(),
   placement: async () => (await import("./bench/placement.mjs")).benchPlacement(),
@@ -67,6 +68,7 @@ if (wanted.includes("--help") || wanted.includes("-h")) {
       "throughput=GROUP,... measures some of run, e2b, exec, floor, steady, download, output, pause, private, memory, full-node, dockerd-runs, dockerd-copies\n" +
       "density=GROUP,... measures some of read, pause-read, pause-write, pause-exit, repeat, wakes, layer-reads, full-node, cold-start, idle-node; the word alone leaves out the release and dockerd\n" +
       "rollout=GROUP,... measures clusters of that many nodes, starts or saves; the default is 1,3,8,starts,saves\n" +
+      "growth=GROUP,... measures some of records, disks\n" +
       "network=COUNT measures that many rounds in place of 12\n" +
       "cold-start=COUNT measures that many rounds in place of 3\n" +
       "image-fleet=COUNT pulls that many images in place of 500",
