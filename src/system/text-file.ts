@@ -42,7 +42,7 @@ export async function readBytes(
   path: string,
   name: string,
   code: ErrorCode = "invalid_request",
-  maxBytes: number = INPUT_LIMITS.fileBytes,
+  maxBytes = INPUT_LIMITS.fileBytes,
 ): Promise<Buffer> {
   const bytes = await readUpTo(createReadStream(path), maxBytes).catch((cause: unknown) => {
     const errno = cause instanceof Error && "code" in cause ? String(cause.code) : "";
@@ -65,7 +65,7 @@ export const readTextFile = async (
 export async function readText(
   source: AsyncIterable<Uint8Array>,
   subject: string,
-  maxBytes: number = INPUT_LIMITS.fileBytes,
+  maxBytes = INPUT_LIMITS.fileBytes,
 ): Promise<string> {
   const bytes = await readUpTo(source, maxBytes);
   if (bytes === undefined) throw new AppError("invalid_request", tooLargeText(subject, maxBytes));

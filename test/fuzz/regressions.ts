@@ -23,7 +23,8 @@ const PROBE = { probe_handler: { http_get: { scheme: NO_TEXT } } };
 // prettier-ignore
 export const REGRESSIONS: readonly Regression[] = [
   ["patterns", "dockerignore", "accepts", "many wildcards", `**/${STARS}`],
-  ["patterns", "dockerignore", "accepts", "a very long pattern", "a".repeat(70_000)],
+  ["patterns", "dockerignore", "accepts", "the longest pattern", "a".repeat(4_096)],
+  ["patterns", "dockerignore", "refuses", "a very long pattern", "a".repeat(70_000)],
   ["patterns", "dockerignore", "accepts", "escapes in an open set", `[${"\\".repeat(100)}`],
   ["patterns", "copy source", "refuses", "many wildcards", STARS],
   ["patterns", "copy source", "refuses", "a range in the wrong order", "[z-a]"],
@@ -32,7 +33,8 @@ export const REGRESSIONS: readonly Regression[] = [
   ["patterns", "variables", "refuses", "thousands of levels", nested("${B:-", 10_000)],
   ["patterns", "variables", "refuses", "replacements that multiply", nested("${A//?/", 6)],
   ["dockerfile", "Dockerfile", "accepts", "blanks in a directive", `# a=b${long(" ")}c\nFROM a`],
-  ["dockerfile", "Dockerfile", "accepts", "many volumes", `FROM a\nVOLUME ${"/a ".repeat(30_000)}`],
+  ["dockerfile", "Dockerfile", "accepts", "the most volumes", `FROM a\nVOLUME ${"/a ".repeat(1_000)}`],
+  ["dockerfile", "Dockerfile", "refuses", "many volumes", `FROM a\nVOLUME ${"/a ".repeat(30_000)}`],
   ["bundle", "manifest", "refuses", "a version that is no text",
     { format: "templatecenter-bundle", version: NO_TEXT }],
   ["certificates", "image's CAs", "refuses", "blocks without an end",

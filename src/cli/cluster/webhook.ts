@@ -98,7 +98,7 @@ export function registerWebhook(program: Command, context: CliContext): void {
       const made = await call("POST /v1/webhooks", { body });
       if (flags.json === true) return io.out(json(made));
       // Only the secret goes to standard output, so that it can be piped.
-      io.err(`${summary(made)}try it: templatecenter webhook test ${name}\n`);
+      io.err([summary(made), `try it: templatecenter webhook test ${name}\n`]);
       if (made.secret !== undefined) io.out(`${made.secret}\n`);
     });
   withJson(group.command("list").alias("ls"))

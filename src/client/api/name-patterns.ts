@@ -39,7 +39,7 @@ export class NamePatterns {
 }
 
 function compile(pattern: string): RE2JS {
-  assertPatternLength(pattern);
+  assertPatternLength("name", pattern);
   try {
     return RE2JS.compile(pattern);
   } catch (cause) {

@@ -53,8 +53,8 @@ export const tooLargeText = (subject: string, maxBytes: number): string =>
   `${subject} is larger than the limit of ${formatMebibytes(maxBytes / MIB)}`;
 
 /** @throws AppError invalid_request */
-export function assertPatternLength({ length }: string): void {
+export function assertPatternLength(filter: "name" | "reference", { length }: string): void {
   if (length <= INPUT_LIMITS.patternCharacters) return;
-  const text = `a filter's pattern has ${length} characters, and the limit is ${INPUT_LIMITS.patternCharacters}`;
+  const text = `the pattern for the ${filter} has ${length} characters, and the limit is ${INPUT_LIMITS.patternCharacters}`;
   throw new AppError("invalid_request", text);
 }

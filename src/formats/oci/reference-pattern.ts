@@ -14,7 +14,7 @@ export const toRepository = (text: string): string => text.replace(/(:[^/:@]+)?(
  * @throws AppError invalid_request
  */
 export function parseReferencePattern(text: string): ReferencePattern {
-  assertPatternLength(text);
+  assertPatternLength("reference", text);
   if (/[[\\]/.test(text.replaceAll(/\\.|\[[^\]]+\]/g, ""))) {
     const why = "has an unfinished [ or \\: write \\[ for the character itself";
     throw new AppError("invalid_request", `the pattern ${text} ${why}`);

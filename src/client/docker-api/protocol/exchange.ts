@@ -87,7 +87,7 @@ export class Exchange {
 
   async json<Body>(
     schema: z.ZodType<Body>,
-    maxBytes: number = INPUT_LIMITS.dockerBodyBytes,
+    maxBytes = INPUT_LIMITS.dockerBodyBytes,
   ): Promise<Body> {
     this.#body ??= await this.#readBody(maxBytes);
     if (this.#parsed?.schema !== schema)
