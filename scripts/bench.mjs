@@ -67,7 +67,7 @@ if (wanted.includes("--help") || wanted.includes("-h")) {
       "image-family=GROUP,... measures some of pulls, equal-files, builds, stages, large-builds, children, booted, sequential, runs, python\n" +
       "throughput=GROUP,... measures some of run, e2b, exec, floor, steady, download, output, pause, private, memory, full-node, dockerd-runs, dockerd-copies\n" +
       "density=GROUP,... measures some of read, pause-read, pause-write, pause-exit, repeat, wakes, layer-reads, full-node, cold-start, idle-node; the word alone leaves out the release and dockerd\n" +
-      "rollout=GROUP,... measures clusters of that many nodes, starts or saves; the default is 1,3,8,starts,saves\n" +
+      "rollout=GROUP,... measures clusters of that many nodes, starts, warm or saves; the default is all, with 1, 3 and 8 nodes\n" +
       "growth=GROUP,... measures some of records, disks\n" +
       "network=COUNT measures that many rounds in place of 12\n" +
       "cold-start=COUNT measures that many rounds in place of 3\n" +

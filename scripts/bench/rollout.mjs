@@ -7,12 +7,12 @@ import { measureNodes } from "./rollout/nodes.mjs";
 import { measureSandboxes } from "./rollout/sandboxes.mjs";
 import { prepareVersions } from "./rollout/services.mjs";
 
-/** @param {string} groups numbers of nodes, and the words `starts` and `saves` */
-export async function benchRollout(groups = "1,3,8,starts,saves") {
+/** @param {string} groups numbers of nodes, and the words `starts`, `warm` and `saves` */
+export async function benchRollout(groups = "1,3,8,starts,warm,saves") {
   const wanted = groups.split(",");
-  const unknown = wanted.find((group) => !/^([1-9]\d?|starts|saves)$/.test(group));
+  const unknown = wanted.find((group) => !/^([1-9]\d?|starts|warm|saves)$/.test(group));
   if (unknown !== undefined)
-    throw new Error(`${unknown} is not a number of nodes, "starts" or "saves"`);
+    throw new Error(`${unknown} is not a number of nodes, "starts", "warm" or "saves"`);
   const release = await prepareRelease("1db22f29");
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   try {

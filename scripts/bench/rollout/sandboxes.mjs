@@ -6,6 +6,7 @@ import { assembleDemoImage } from "../../lib/demo-image.mjs";
 import { makeDemoTemplate, run, startDaemon } from "../daemon-process.mjs";
 import { post, readPrivateMib, startUntilOutput, time } from "../sandbox-measures.mjs";
 import { median, printRow } from "../table.mjs";
+import { untilPoolIsIdle } from "../warm-pool.mjs";
 import { createTemplate, measureDisk } from "./services.mjs";
 
 const ROUNDS = 11;
@@ -124,14 +125,32 @@ async function measureMany(daemon, images) {
   return { seconds: makeMs / 1_000, diskMib, memoryMib };
 }
 
-/** @param {string} group `starts` or `saves` */
+/** Measures starts as they are by default: each finds a warm VM. */
+async function warmRow(label, sides) {
+  const results = await alternate(sides, async ({ daemon, template_id }) => {
+    await sleep(1_000);
+    await Promise.all(sides.map((side) => untilPoolIsIdle(side.daemon)));
+    const ms = await time(() => startUntilOutput(daemon, { template_id }));
+    await daemon.deleteSandboxes();
+    return { ms };
+  });
+  const name = `${label}: a start from the warm pool until its first output, median of ${ROUNDS}`;
+  return compare(
+    name,
+    results.map(({ ms }) => ms),
+    "ms",
+  );
+}
+
+/** @param {string} group `starts`, `warm` or `saves` */
 export async function measureSandboxes(group, { work, withVersion, release }) {
   const images = [];
   while (images.length <= TEMPLATES) {
     const dir = join(work, `small-${images.length}`);
     images.push((await assembleDemoImage(dir, { text: dir })).reference);
   }
-  const daemons = [await startDaemon(FLAGS), await release.start(FLAGS)];
+  const flags = group === "warm" ? [] : FLAGS;
+  const daemons = [await startDaemon(flags), await release.start(flags)];
   const inTurn = async (all, measure) => {
     const results = [];
     for (const side of all) results.push(await measure(side));
@@ -144,6 +163,11 @@ export async function measureSandboxes(group, { work, withVersion, release }) {
   try {
     const python = await withVersion((image) => toSides((daemon) => createTemplate(daemon, image)));
     const small = await toSides((daemon) => makeDemoTemplate(daemon, images[0]));
+    if (group === "warm")
+      return [
+        await warmRow("Python, default size", python),
+        await warmRow("busybox, 256 MiB", small),
+      ];
     if (group === "starts") {
       return [
         ...(await lifeRows("Python, default size", python)),

@@ -44,6 +44,8 @@ import { VmFilter } from "./network/filter.ts";
 import { flattenChanges, flattenDisk } from "./drives/flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
 import { assertLayerMapped, writePlan } from "./memory/layer-plan.ts";
+import { readMaps } from "./process/process-maps.ts";
+import { assertReadOnly } from "./process/shared-files.ts";
 import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
 import { toBootFiles } from "./machines/machine-type.ts";
 import { toVmNetwork } from "./network/network.ts";
@@ -244,7 +246,6 @@ export class QemuHypervisor implements Hypervisor {
         const machine = await startMachine(program, { ...options, volumes }, dir, state, clock);
         this.#own(machine.process);
         try {
-          await assertLayerMapped(machine.process.id.pid, memory);
           for (const volume of written)
             await this.layeredDisks.noteWriter(volume, machine.process.id);
           return machine;
@@ -264,6 +265,12 @@ export class QemuHypervisor implements Hypervisor {
       await this.#connectFilter(started, record.machine.subnet),
       this.#deps,
     );
+    vm.assertMappings = async () => {
+      const { pid } = started.process.id;
+      const mappings = readMaps(pid);
+      await assertReadOnly(pid, dir, started.access, mappings);
+      await assertLayerMapped(pid, memory, mappings);
+    };
     vm.onLoad = (isLoaded) => noteLoad(saved["qemu_version"], isLoaded);
     return vm;
   }

@@ -25,6 +25,7 @@ import { writeFirmware } from "./firmware.ts";
 import { withFilter } from "./network/network.ts";
 import { passConnection } from "./process/pass-file.ts";
 import { Qmp } from "./qmp.ts";
+import type { Access } from "./process/launcher.ts";
 import { assertReadOnly } from "./process/shared-files.ts";
 import { suspendGuest } from "./suspend.ts";
 import { readQemuLog } from "./process/qemu-log.ts";
@@ -43,6 +44,8 @@ export interface Machine {
   readonly dir: string;
   readonly process: VmProcess;
   readonly qmp: Qmp;
+  /** The files that the process may use. */
+  readonly access: Access;
 }
 
 export interface MachineOptions extends VmOptions {
@@ -117,11 +120,11 @@ export async function startMachine(
       qmp.execute("qmp_capabilities", {}, limit),
       qmp.execute("migrate-set-capabilities", { capabilities }, limit),
     ]);
-    // QEMU responds only when it has opened its files.
-    await assertReadOnly(started.id.pid, dir, access);
+    // QEMU responds only when it has opened its files. A restored VM is checked while it loads.
+    if (state === undefined) await assertReadOnly(started.id.pid, dir, access);
     await Promise.all([limitDisks(qmp, vm.limits), hasFirmware && rm(join(dir, firmware))]);
     const agent = await connectUnix(join(dir, VM_FILES.agent), { largeReads: true });
-    return { dir, process: { ...started, agent }, qmp };
+    return { dir, process: { ...started, agent }, qmp, access };
   } catch (cause) {
     vm.cgroup?.release();
     if (started !== undefined) await endProcess(started.id, clock);
@@ -133,7 +136,10 @@ export async function startMachine(
 }
 
 /** Ends the process, and closes its channels. */
-export async function killMachine({ process, qmp }: Machine, clock: Clock): Promise<void> {
+export async function killMachine(
+  { process, qmp }: Pick<Machine, "process" | "qmp">,
+  clock: Clock,
+): Promise<void> {
   await endProcess(process.id, clock);
   qmp.close();
   process.agent.destroy();

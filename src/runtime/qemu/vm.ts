@@ -1,4 +1,5 @@
 /** The operations on one VM, over its QMP connection. */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
@@ -193,6 +194,8 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   readonly machine: MachineConfig;
   readonly driveSerials: readonly string[];
   readonly rootDrive: RootDrive;
+  /** Checks what QEMU has mapped. A memory layer makes that slow, so QEMU loads meanwhile. */
+  assertMappings: (() => Promise<void>) | undefined;
   /** Learns whether QEMU has accepted the state. */
   onLoad: ((isLoaded: boolean) => Promise<void>) | undefined;
 
@@ -210,10 +213,16 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   }
 
   async load(): Promise<void> {
-    await readState(this.qmp).catch(async (error: unknown) => {
-      if (error instanceof DamagedFile) await this.onLoad?.(false);
-      throw error;
-    });
+    const [loaded, checked] = await Promise.allSettled([
+      readState(this.qmp),
+      nextTurn().then(this.assertMappings),
+    ]);
+    // QEMU exits when it refuses a state, and then has no mappings.
+    if (loaded.status === "rejected") {
+      if (loaded.reason instanceof DamagedFile) await this.onLoad?.(false);
+      throw loaded.reason;
+    }
+    if (checked.status === "rejected") throw checked.reason;
     await this.onLoad?.(true);
   }
 
@@ -245,7 +254,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   }
 
   kill(): Promise<void> {
-    return killMachine({ dir: this.dir, process: this.process, qmp: this.qmp }, this.clock);
+    return killMachine({ process: this.process, qmp: this.qmp }, this.clock);
   }
 
   override close(): void {

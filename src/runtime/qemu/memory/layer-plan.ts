@@ -11,6 +11,7 @@ import {
   type SavedMemory,
 } from "../../memory/saved-memory.ts";
 import { VM_FILES } from "../command.ts";
+import type { FileMapping } from "../process/process-maps.ts";
 import { findGuestMemory } from "./written-pages.ts";
 
 /**
@@ -32,9 +33,13 @@ export async function writePlan(vmDir: string, runs: readonly LayerRun[]): Promi
 }
 
 /** @throws Error unless the process has followed the plan, with exactly these files */
-export async function assertLayerMapped(pid: number, memory: SavedMemory): Promise<void> {
+export async function assertLayerMapped(
+  pid: number,
+  memory: SavedMemory,
+  mappings?: readonly FileMapping[],
+): Promise<void> {
   if (!hasPacks(memory)) return;
-  const { layerBytes } = await findGuestMemory(pid, memory);
+  const { layerBytes } = await findGuestMemory(pid, memory, mappings);
   const planned = [...chooseMapped(memory.layer.runs)].reduce((sum, { count }) => sum + count, 0);
   if (layerBytes !== planned * PAGE_BYTES) throw new Error("QEMU has not mapped the memory layer");
 }

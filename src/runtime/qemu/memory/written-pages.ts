@@ -120,8 +120,15 @@ function addWrittenRuns(runs: GrowingRun[], entries: Buffer, firstPage: number):
 /** A process never moves its guest's memory, and listing a layer's mappings takes milliseconds. */
 const located = new LRUCache<string, GuestMemory>({ max: 4_096 });
 
-/** @throws Error when the process does not map that memory as a whole */
-export async function findGuestMemory(pid: number, memory: SavedMemory): Promise<GuestMemory> {
+/**
+ * @param read the process's mappings, if the caller has read them
+ * @throws Error when the process does not map that memory as a whole
+ */
+export async function findGuestMemory(
+  pid: number,
+  memory: SavedMemory,
+  read?: readonly FileMapping[],
+): Promise<GuestMemory> {
   const [full, packs] = await Promise.all([
     stat(memory.fullPath, { bigint: true }),
     Promise.all(memory.packPaths.map((path) => stat(path, { bigint: true }))),
@@ -130,7 +137,7 @@ export async function findGuestMemory(pid: number, memory: SavedMemory): Promise
   const key = [pid, await startTicks(pid), full.ino, full.size, ...packInodes].join();
   const known = located.get(key);
   if (known !== undefined) return known;
-  const mappings = readMaps(pid);
+  const mappings = read ?? readMaps(pid);
   try {
     const found = locateMemory(mappings, full.ino, packInodes, Number(full.size));
     located.set(key, found);

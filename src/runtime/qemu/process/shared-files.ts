@@ -7,7 +7,7 @@ import { constants, lstatSync, readdirSync, statSync } from "node:fs";
 import { basename, resolve } from "node:path";
 import { readStatus } from "../../../system/files/small-reads.ts";
 import type { Access } from "./launcher.ts";
-import { readMaps } from "./process-maps.ts";
+import { readMaps, type FileMapping } from "./process-maps.ts";
 
 /**
  * Call this when QEMU has opened its files, and before its guest runs.
@@ -15,14 +15,18 @@ import { readMaps } from "./process-maps.ts";
  * @throws Error when the process has a writable descriptor or a shared mapping of a file that it
  *   may only read
  */
-export async function assertReadOnly(pid: number, cwd: string, access: Access): Promise<void> {
+export async function assertReadOnly(
+  pid: number,
+  cwd: string,
+  access: Access,
+  mappings: readonly FileMapping[] = readMaps(pid),
+): Promise<void> {
   const { read = [], layer = [], privateMemory = [] } = access;
   const paths = [read, layer, privateMemory].flat().map((path) => resolve(cwd, path));
   const shared = await Promise.all(
     paths.map(async (path) => ({ path, file: await readStatus(path) })),
   );
   const writable = listWritableFiles(pid);
-  const mappings = readMaps(pid);
   for (const { path, file } of shared) {
     const isOpen = writable.some(({ dev, ino }) => dev === file.dev && ino === file.ino);
     // By name instead of by device, which some filesystems report differently in a mapping.
