@@ -1,8 +1,10 @@
 /** Real guests and a real S3 server: disks on demand, and the loss of every node. */
 import { createHash, randomBytes } from "node:crypto";
+import { createReadStream } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pipeline } from "node:stream/promises";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { TestDaemon } from "../support/daemon.ts";
@@ -36,6 +38,15 @@ async function expectCounting(node: TestDaemon, sandbox: string): Promise<void> 
   const read = async () => Number(await shell(node, sandbox, "busybox cat /dev/shm/n"));
   await expect.poll(read).toBeGreaterThan(0);
   await expect.poll(read).toBeGreaterThan(await read());
+}
+
+/** Hashes the base snapshot's memory below a snapshot, as far as a small guest has used it. */
+async function hashBase(node: TestDaemon, id: string): Promise<string> {
+  const folder = (await node.names("templates")).find((name) => name.startsWith(id));
+  const path = join(node.dataDir, "templates", String(folder), "memory.base");
+  const hash = createHash("sha256");
+  await pipeline(createReadStream(path, { end: 128 * 1024 ** 2 }), hash);
+  return hash.digest("hex");
 }
 
 beforeAll(async () => {
@@ -100,6 +111,7 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
   expect
     .soft(s3.state.requests.slice(before))
     .toContainEqual(expect.stringMatching(/^GET .*\/packs\//));
+  const base = await hashBase(b, String(snapshot_id));
   await b.remove();
   await rm(join(dir, "image"), { recursive: true });
 
@@ -107,6 +119,8 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
   expect(await succeeds(c, "restore", backup)).toContain("ready: 3\n");
   expect(await shell(c, await runs(c, "web"), read)).toContain(sum);
   await expectCounting(c, await runs(c, String(snapshot_id)));
+  // No two boots give the same memory, and the backup has only records.
+  expect(await hashBase(c, String(snapshot_id))).toBe(base);
   expect(await shell(c, await runs(c, "rows"), "busybox cat /data/note")).toBe("row\n");
   await succeeds(c, "sandbox", "resume", "kept");
   await expectCounting(c, "kept");
