@@ -1,5 +1,5 @@
-// Measures what a node pays for the sandboxes of other nodes: against 0.4.0, and beside a dead
-// member. Needs root.
+// Measures what a node pays for the sandboxes of other nodes, which have names and a quota: against
+// 0.5.0, and beside a dead member. Also finds the rate at which five daemons saturate. Needs root.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,11 +13,15 @@ import { printRow } from "./table.mjs";
 
 /** @import { LayerEntry } from "../lib/oci-layout.mjs" */
 
-const RELEASE = "df53355a";
+const RELEASE = "1db22f29";
 const LIVE_NODES = 5;
-const PER_SECOND = 20;
+/** The first voter is the arbiter, and the second voter keeps deposits too. */
+const ROLES = { arbiter: [0], successor: [1], uninvolved: [2], starter: [3, 4] };
+const STEADY_PER_SECOND = 40;
 /** Longer than a batch of facts, so that a start and its deletion never share a message. */
 const LIFETIME_MS = 2_000;
+/** Starts under way at once, which leave no daemon idle. */
+const CALLERS = 32;
 /** A machine that falls further behind does not have the stated rate. */
 const MIN_SHARE = 0.9;
 
@@ -38,6 +42,9 @@ async function prepareCluster(
   const [first] = daemons;
   const request = { source_image_ref: image, writable_layer_size: "64Mi" };
   const job = await first.finish(await first.call("POST", "/v1/templates/from-image", request));
+  await first.call("PUT", `/v1/templates/${job.template_id}/sharing`, { shared: true });
+  await first.call("POST", "/v1/projects", { name: "bench", max_sandboxes: 2_000 });
+  const { token } = await first.call("POST", "/v1/tokens", { project: "bench", role: "write" });
   if (hasDeadMember) {
     await daemons.at(-1).kill();
     await until("a dead member", async () => {
@@ -45,48 +52,91 @@ async function prepareCluster(
       return members.some(({ liveness }) => liveness === "dead");
     });
   }
-  return { hosts, daemons: daemons.slice(0, LIVE_NODES), template_id: job.template_id };
+  const headers = { authorization: `Bearer ${token}` };
+  let started = 0;
+  /** @returns the function that deletes the sandbox */
+  const start = async () => {
+    const number = started++;
+    const { call } = daemons[ROLES.starter[number % ROLES.starter.length]];
+    const wanted = { template_id: job.template_id, node: "self", name: `box-${number}` };
+    const { sandbox_id, project } = await call("POST", "/v1/sandboxes", wanted, headers);
+    if (project !== "bench") throw new Error("the sandbox is not under the project's quota");
+    return () => call("DELETE", `/v1/sandboxes/${sandbox_id}`, undefined, headers);
+  };
+  return { hosts, daemons, start };
 }
 
-/** Returns the costs of one sandbox, which include all that the nodes would do without it. */
-async function measure({ hosts, daemons, template_id }, { starters = 1, warmS, measuredS }) {
-  const uninvolved = daemons.slice(starters);
-  let deleted = 0;
+/**
+ * Returns the costs of one sandbox, which include all that the nodes would do without it.
+ * @param {{ perSecond?: number, warmS: number, measuredS: number }} load without a rate, as many
+ * sandboxes start as possible
+ */
+async function measure({ hosts, daemons, start }, { perSecond, warmS, measuredS }) {
+  const lives = [];
+  const startAndDelete = async () => {
+    const remove = await start();
+    lives.push(sleep(LIFETIME_MS).then(remove));
+  };
   const read = () => ({
-    deleted,
-    ms: (1_000 * sum(uninvolved.map(({ pid }) => readMainThreadS(pid)))) / uninvolved.length,
+    count: lives.length,
+    seconds: daemons.slice(0, LIVE_NODES).map(({ pid }) => readMainThreadS(pid)),
     bytes: sum(hosts.map((host) => host.traffic().sent)),
   });
-  const startAndDelete = async (number) => {
-    await sleep((1_000 * number) / PER_SECOND);
-    const { call } = daemons[number % starters];
-    const node = `n${number % starters}`;
-    const { sandbox_id } = await call("POST", "/v1/sandboxes", { template_id, node });
-    await sleep(LIFETIME_MS);
-    await call("DELETE", `/v1/sandboxes/${sandbox_id}`);
-    deleted++;
-  };
+  const totalS = warmS + measuredS;
+  const ended = AbortSignal.timeout(1_000 * totalS);
+  const callers =
+    perSecond === undefined
+      ? Array.from({ length: CALLERS }, async () => {
+          while (!ended.aborted) await startAndDelete();
+        })
+      : Array.from({ length: totalS * perSecond }, (_, at) =>
+          sleep((1_000 * at) / perSecond).then(startAndDelete),
+        );
   const [before, after] = await Promise.all([
     sleep(1_000 * warmS).then(read),
-    sleep(1_000 * (warmS + measuredS)).then(read),
-    ...Array.from({ length: (warmS + measuredS) * PER_SECOND }, (_, at) => startAndDelete(at)),
+    sleep(1_000 * totalS).then(read),
+    ...callers,
   ]);
-  const count = after.deleted - before.deleted;
-  if (count < MIN_SHARE * measuredS * PER_SECOND) {
+  await Promise.all(lives);
+  const count = after.count - before.count;
+  if (count < MIN_SHARE * measuredS * (perSecond ?? 0)) {
     throw new Error(`this machine ran only ${count} sandboxes in ${measuredS} s: is it idle?`);
   }
-  return { ms: (after.ms - before.ms) / count, kB: (after.bytes - before.bytes) / count / 1_000 };
+  const toMs = (nodes) =>
+    (1_000 * sum(nodes.map((at) => after.seconds[at] - before.seconds[at]))) / nodes.length / count;
+  return {
+    ...Object.fromEntries(Object.entries(ROLES).map(([role, nodes]) => [role, toMs(nodes)])),
+    kB: (after.bytes - before.bytes) / count / 1_000,
+    perSecond: count / measuredS,
+  };
 }
 
-function compare(name, unit, ours, /** @type {any[]} */ [referenceName, reference], target) {
-  const ratio = ours[unit] / reference[unit];
+function compareRoles(load, ours, released) {
+  return /** @type {const} */ ([
+    ["uninvolved", "An uninvolved node's", 0.2],
+    ["successor", "The second voter's", 0.6],
+    ["arbiter", "The arbiter's", 0.6],
+  ]).map(([role, whose, targetMs]) =>
+    printRow({
+      name: `${whose} main thread for each sandbox, ${load}`,
+      ours: `${ours[role].toFixed(2)} ms`,
+      reference: `${released[role].toFixed(2)} ms in 0.5.0`,
+      ratio: (ours[role] / released[role]).toFixed(2),
+      target: `at most ${targetMs} ms`,
+      met: ours[role] <= targetMs,
+    }),
+  );
+}
+
+function compareWithDead(name, field, unit, withDead, allAlive) {
+  const ratio = withDead[field] / allAlive[field];
   return printRow({
-    name,
-    ours: `${ours[unit].toFixed(2)} ${unit}`,
-    reference: `${reference[unit].toFixed(2)} ${unit} ${referenceName}`,
+    name: `${name}, beside a dead member`,
+    ours: `${withDead[field].toFixed(2)} ${unit}`,
+    reference: `${allAlive[field].toFixed(2)} ${unit} without that member`,
     ratio: ratio.toFixed(2),
-    target: `at most ${target}`,
-    met: ratio <= target,
+    target: "at most 1.1",
+    met: ratio <= 1.1,
   });
 }
 
@@ -104,23 +154,29 @@ export async function benchUninvolved() {
     }
     const [old, complete, incomplete] = clusters;
     // A tenth is less than a machine's changes of speed, so these two work at the same time.
+    const shared = { perSecond: STEADY_PER_SECOND / 2, warmS: 15, measuredS: 20 };
     const [allAlive, withDead] = await Promise.all(
-      [complete, incomplete].map((one) => measure(one, { warmS: 20, measuredS: 30 })),
+      [complete, incomplete].map((one) => measure(one, shared)),
     );
-    const ours = await measure(complete, { warmS: 3, measuredS: 30 });
-    const released = await measure(old, { warmS: 20, measuredS: 15 });
-    const spread = { starters: 3, warmS: 5, measuredS: 15 };
-    const [releasedSpread, oursSpread] = [
-      await measure(old, spread),
-      await measure(complete, spread),
-    ];
-    const time = `An uninvolved node's main thread for each of ${PER_SECOND} sandboxes a second`;
-    const withoutDead = ["without that member", allAlive];
+    const measureLoads = async (cluster) => ({
+      full: await measure(cluster, { warmS: 20, measuredS: 15 }),
+      steady: await measure(cluster, { perSecond: STEADY_PER_SECOND, warmS: 3, measuredS: 15 }),
+    });
+    const [ours, released] = [await measureLoads(complete), await measureLoads(old)];
+    const ratio = ours.full.perSecond / released.full.perSecond;
     return [
-      compare(`${time}, all on one node`, "ms", ours, ["in 0.4.0", released], 0.2),
-      compare(`${time}, on three nodes`, "ms", oursSpread, ["in 0.4.0", releasedSpread], 0.2),
-      compare(`${time}, beside a dead member`, "ms", withDead, withoutDead, 1.1),
-      compare("All bytes for a sandbox, beside a dead member", "kB", withDead, withoutDead, 1.1),
+      ...compareRoles(`at ${STEADY_PER_SECOND} a second`, ours.steady, released.steady),
+      ...compareRoles("at saturation", ours.full, released.full),
+      printRow({
+        name: `Sandboxes a second at saturation; each takes ${ours.full["starter"].toFixed(1)} ms of both starting nodes' main threads`,
+        ours: ours.full.perSecond.toFixed(0),
+        reference: `${released.full.perSecond.toFixed(0)} in 0.5.0`,
+        ratio: ratio.toFixed(2),
+        target: "at least 1",
+        met: ratio >= 1,
+      }),
+      compareWithDead("An uninvolved node's main thread", "uninvolved", "ms", withDead, allAlive),
+      compareWithDead("All bytes for a sandbox", "kB", "kB", withDead, allAlive),
     ];
   } finally {
     for (const close of closers.reverse()) await close();

@@ -36,7 +36,8 @@ function startAndDelete(count: number, nodes = [0]): Promise<string[]> {
 /** Makes the node busy, and begins a new batch. @returns a sandbox whose fact waits */
 async function startWaiting(project?: string): Promise<string> {
   await startAndDelete(30);
-  await start({ name: "first" });
+  await cluster.finish(cluster.daemon(0).state.factBatches.publishKeys([await start()]));
+  await cluster.pass(AT_ONCE_MS);
   const id = await start({}, project);
   expect(findRemote(id)).toBeUndefined();
   return id;
@@ -97,22 +98,47 @@ it.each([
   ["a name", { name: "web" }, undefined],
   ["a chosen id", { sandbox_id: "chosen" }, undefined],
   ["a quota", {}, "limited"],
-  ["a volume", { volumes: [{ name: "data", path: "/data" }] }, undefined],
-  ["copies", { durable: true }, undefined],
-])(
-  "publishes a sandbox with %s at once, and the waiting facts too",
-  async (_, request, project) => {
-    const { volumes } = cluster.daemon(0).core.services;
-    await cluster.finish(volumes.create({ name: "data" }, CONTEXT));
-    const waiting = await startWaiting();
-    const id = await start(request, project);
-    expect([findRemote(id)?.status, findRemote(waiting)?.status]).toEqual(["RUNNING", "RUNNING"]);
-    expect(countRemoteRefs()).toBe(3);
-    await cluster.finish(cluster.delete(0, id));
-    await cluster.pass(AT_ONCE_MS);
-    expect([findRemote(id), countRemoteRefs()]).toEqual([undefined, 2]);
-  },
-);
+])("lets a sandbox with %s wait, and knows it when its node dies", async (_, request, project) => {
+  const deleted = await startWaiting("limited");
+  const id = await start(request, project);
+  await cluster.finish(cluster.delete(0, deleted));
+  await cluster.pass(AT_ONCE_MS);
+  expect(findRemote(id)).toBeUndefined();
+  cluster.nodes[0]!.crash();
+  await cluster.pass(3_000);
+  expect([findRemote(id)?.status, findRemote(deleted)]).toEqual(["RUNNING", undefined]);
+  await cluster.finish(cluster.nodes[0]!.start(() => undefined));
+  await cluster.pass(3_000);
+  await cluster.finish(cluster.delete(0, id));
+  await cluster.pass(AT_ONCE_MS);
+  expect(findRemote(id)).toBeUndefined();
+});
+
+it("publishes a name's deletion before another node gives out that name", async () => {
+  await startWaiting();
+  const first = await start({ name: "web" });
+  await cluster.pass(LIMITS.factBatchMs);
+  await startAndDelete(30);
+  await cluster.finish(cluster.delete(0, first));
+  const { sandbox_id } = await cluster.finish(cluster.run(2, { name: "web" }));
+  await cluster.pass(AT_ONCE_MS);
+  expect(cluster.daemon(1).state.inventory.findSandboxes("web")).toMatchObject([{ sandbox_id }]);
+});
+
+it.each([
+  ["a volume", { volumes: [{ name: "data", path: "/data" }] }],
+  ["copies", { durable: true }],
+])("publishes a sandbox with %s at once, and the waiting facts too", async (_, request) => {
+  const { volumes } = cluster.daemon(0).core.services;
+  await cluster.finish(volumes.create({ name: "data" }, CONTEXT));
+  const waiting = await startWaiting();
+  const id = await start(request);
+  expect([findRemote(id)?.status, findRemote(waiting)?.status]).toEqual(["RUNNING", "RUNNING"]);
+  expect(countRemoteRefs()).toBe(3);
+  await cluster.finish(cluster.delete(0, id));
+  await cluster.pass(AT_ONCE_MS);
+  expect([findRemote(id), countRemoteRefs()]).toEqual([undefined, 2]);
+});
 
 it("publishes a pause and a new volume at once", async () => {
   const id = await startWaiting();

@@ -44,6 +44,15 @@ describe("the simulation", { timeout: scaled(20 * MINUTES) }, () => {
     }
   });
 
+  it("keeps names unique and quotas exact on busy nodes, through each kind of fault", async () => {
+    const { found, totals } = await runSeeds("arbiters", 1, 5);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    const faults = ["restarts", "deaths", "broken links", "voter changes"];
+    const refusals = ["refused: quota_exceeded", "refused: sandbox_already_exists"];
+    for (const name of [...faults, ...refusals, "started without a quorum"])
+      expect(totals[name], name).toBeGreaterThan(0);
+  });
+
   it("loses no snapshot in many seeds", async () => {
     const { failed, totals } = await runFresh(["disasters"], { from, seeds: 60 }, cpus().length);
     expect(failed, JSON.stringify(failed)).toBeUndefined();

@@ -8,6 +8,7 @@ import {
 } from "../../src/domain/index.ts";
 import { fenced } from "../../src/gossip/leaders/fence.ts";
 import { putCopiesBack } from "./copies.ts";
+import { arbiters } from "./daemon/arbiters.ts";
 import { bases } from "./daemon/bases.ts";
 import { disasters } from "./daemon/disasters.ts";
 import { durable } from "./daemon/durable.ts";
@@ -518,6 +519,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   bases,
   disasters: { ...operations, start: disasters },
   identity,
+  arbiters,
   returns,
   "start-races": startRaces,
   fleet: createFleetScenario(3, 4),

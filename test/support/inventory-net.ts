@@ -16,7 +16,7 @@ import {
   type SandboxInfo,
   type VolumeInfo,
 } from "../../src/domain/index.ts";
-import type { Members, Transport } from "../../src/gossip/index.ts";
+import type { Liveness, Members, Transport } from "../../src/gossip/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { realRandom } from "./http-app.ts";
 import { manualClock, memoryDatabase, realClock, recordedLog } from "./storage.ts";
@@ -42,6 +42,8 @@ export class InventoryNet {
   readonly traffic = { requests: 0, bytes: 0 };
   /** Runs whenever a request waits for a name. */
   duringWait: (() => Promise<void>) | undefined;
+  /** Without an arbiter, each claim goes to all members. */
+  arbiter: string | undefined;
   #names: readonly string[] = [];
   readonly #nodes = new Map<string, NetNode>();
   readonly #handlers = new Map<string, Handler>();
@@ -53,6 +55,13 @@ export class InventoryNet {
     net.#names = names;
     for (const name of names) await net.restart(name);
     return net;
+  }
+
+  /** Makes a member the arbiter, which then lists the keys of the members that it reaches. */
+  async appoint(arbiter: string): Promise<void> {
+    this.arbiter = arbiter;
+    await this.node(arbiter).rpc.claimSandbox([`claim-${arbiter}`], async () => undefined);
+    await new Promise(setImmediate);
   }
 
   node(name: string): NetNode {
@@ -138,6 +147,16 @@ export class InventoryNet {
       transport: this.#transport(self),
       members,
       inventory,
+      random: realRandom,
+      queues: createQueues(),
+      liveness: { isUp: () => true, onChange: () => () => undefined } as unknown as Liveness,
+      listArbiters: () =>
+        this.arbiter === undefined
+          ? []
+          : [this.arbiter, ...this.#names.filter((name) => name !== this.arbiter)],
+      // No fact waits here.
+      factBatches: { publishKeys: async () => undefined },
+      factDeposits: { onDeposit: () => undefined },
       clock: { ...clock, sleep },
       nodes: { get: findNode, all: () => [] },
       records: { get: () => undefined },
@@ -197,6 +216,7 @@ export class InventoryNet {
       self,
       nodes: () => this.#names,
       others: () => this.#names.filter((name) => name !== self),
+      has: (name) => this.#names.includes(name),
       findPeer: (name) => name,
       findNode: (peer) => peer,
       onChange: (listener) => {
@@ -209,11 +229,11 @@ export class InventoryNet {
 
   #transport(self: string): Transport {
     const transport: Partial<Transport> = {
-      handle: (_protocol, handler) => void this.#handlers.set(self, handler),
-      request: async (to, _protocol, body) => {
+      handle: (protocol, handler) => void this.#handlers.set(`${self} ${protocol}`, handler),
+      request: async (to, protocol, body) => {
         // Lets requests of several nodes cross.
         await Promise.resolve();
-        const handler = this.#handlers.get(to);
+        const handler = this.#handlers.get(`${to} ${protocol}`);
         if (handler === undefined || this.#cuts.has(`${self} ${to}`)) {
           throw new AppError("peer_unreachable");
         }

@@ -395,7 +395,13 @@ export async function createRuntime(
     transport,
     members,
     nodes,
+    random,
+    queues,
+    liveness: state.liveness,
     inventory,
+    factBatches: state.factBatches,
+    factDeposits: state.factDeposits,
+    listArbiters: state.listArbiters,
     sandboxes,
     ownVolumes: (key, user) => volumeService.own(key, user),
   });

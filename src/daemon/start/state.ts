@@ -57,6 +57,8 @@ import { createFindAudience } from "../control/records/event-owners.ts";
 import { createEventHub, publishEntries } from "../control/records/events.ts";
 import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
 import { withJobTraces } from "../control/jobs/job-traces.ts";
+import { followArbiters, type ListArbiters } from "../control/inventory/arbiters.ts";
+import { FactDeposits } from "../control/inventory/fact-deposits.ts";
 import { FactBatches } from "../control/inventory/fact-batches.ts";
 import { Inventory } from "../control/inventory/inventory.ts";
 import { createLeaderships } from "../control/records/leaderships.ts";
@@ -163,6 +165,9 @@ export interface ClusterState {
   readonly formation: FormationState;
   /** The sandboxes and volumes of all members, also of those that are down. */
   readonly inventory: Inventory;
+  readonly factBatches: FactBatches;
+  readonly factDeposits: FactDeposits;
+  readonly listArbiters: ListArbiters;
   readonly onDemand: OnDemandIndex;
   readonly imageDamage: ImageDamage;
   /** By node id: how many of its replicas are ready. */
@@ -386,6 +391,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     clock,
     queues,
     facts: createFacts(catalog, clock, config.node_id),
+    getDeposits: () => factDeposits,
     hasOtherMembers: () => members.nodes().length > 1,
     findQuota: (project) => records.get("project", project)?.project,
   });
@@ -430,6 +436,16 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const reach = { members, liveness, clock };
   const transport = withForwarding(withFailFast(cluster.transport, reach), reach);
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
+  const listArbiters = followArbiters({ members, nodes, isUp: (nodeId) => liveness.isUp(nodeId) });
+  const factDeposits = new FactDeposits({
+    clock,
+    queues,
+    transport,
+    members,
+    listArbiters,
+    adopt: cluster.replication.adopt,
+  });
+  opened.push(factDeposits.stop);
   const inventory = new Inventory({ catalog, facts, members, hub, clock, queues });
   opened.push(async () => inventory.stop());
   const registers = toPresentRegisters(holdBackNewKinds(cluster.registers, nodes), () =>
@@ -542,13 +558,18 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const findHoldings = () => getUpperLayers().findHoldings();
   const quotas = new Quotas({
     clock,
+    hub,
     transport,
     members,
+    liveness,
+    listArbiters,
+    factDeposits,
     projects,
     inventory,
     templateSizes,
     findHoldings,
   });
+  opened.push(async () => quotas.stop());
   return {
     ...node,
     jobLog,
@@ -568,6 +589,9 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     membership,
     formation,
     inventory,
+    factBatches,
+    factDeposits,
+    listArbiters,
     jobRpc,
     holderRpc,
     getUpperLayers,

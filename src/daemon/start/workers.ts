@@ -49,6 +49,7 @@ export async function startWorkers(
   await replicas.start();
   awaitAtStop(replicas);
   awaitAtStop(compatScan.queue.start());
+  awaitAtStop(runtime.sandboxRpc);
   if (driver.tryLoad)
     leaveAtStop(
       startTrialLoads({

@@ -32,6 +32,8 @@ export const PROTOCOLS: readonly Protocol[] = [
   "idempotency",
   "names",
   "limits",
+  "name-directory",
+  "deposits",
   "webhooks",
   "history",
   "quotas",

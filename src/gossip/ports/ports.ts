@@ -14,6 +14,7 @@ import type {
   Clock,
   Divergence,
   Entry,
+  FactKind,
   LivenessState,
   Log,
   Random,
@@ -77,7 +78,12 @@ export type Protocol =
   | "idempotency"
   /** Claims of the names of access tokens and projects. */
   | "names"
+  /** Reservations under the limits of a kind of record. */
   | "limits"
+  /** Which members may have the id or name of a sandbox or volume. */
+  | "name-directory"
+  /** Facts that wait for their batch, which voters keep for the case that their node dies. */
+  | "deposits"
   /** What a project has, and is about to get, on a node. */
   | "quotas"
   /** How far a node is with the suspension or the resume of a project. */
@@ -422,6 +428,15 @@ export interface Replication {
    * tests.
    */
   syncWith(nodeId: string, options: RequestOptions): Promise<void>;
+  /**
+   * Merges facts that a member has sent only to this node, like fetched facts: they are checked,
+   * and the other members fetch them from here.
+   */
+  adopt(
+    nodeId: string,
+    kind: FactKind,
+    facts: readonly { id: string; version: number; value?: unknown }[],
+  ): Promise<void>;
 }
 
 /* ---- swarm ----------------------------------------------------------------------------------- */

@@ -2,7 +2,14 @@
  * Replicates the catalog: publishes changes at once for speed, and uses the change feed to make all
  * nodes converge.
  */
-import { FACT_KINDS, slices, untilTick, type Divergence, type Entry } from "../../domain/index.ts";
+import {
+  FACT_KINDS,
+  slices,
+  supersedes,
+  untilTick,
+  type Divergence,
+  type Entry,
+} from "../../domain/index.ts";
 import { pickOne } from "../ports/pick.ts";
 import type {
   Liveness,
@@ -181,6 +188,13 @@ class Replicator implements Replication {
     const peer = assertPeer(this.#deps.members.findPeer(nodeId), nodeId);
     await this.#compare(peer, options, true);
   }
+
+  adopt: Replication["adopt"] = async (nodeId, kind, facts) => {
+    const wire = facts
+      .filter((fact) => supersedes(fact, this.#deps.catalog.get(nodeId, kind, fact.id)))
+      .map(({ id, version, value }) => ({ o: nodeId, k: kind, i: id, n: version, x: value }));
+    await this.#intake.merge(this.#intake.check(wire, nodeId, nodeId).good);
+  };
 
   #receive(from: PeerId, body: Uint8Array): "accept" | "ignore" | "reject" {
     const { members, log } = this.#deps;

@@ -24,7 +24,7 @@ const nodesOf = (sim: Simulation) => sim.nodes as unknown as readonly DaemonNode
 const isOrderly = ({ world }: Simulation): boolean => world.faults.lateMs === 0;
 
 /** What a node has, also while it is down. A start that a crash has interrupted is undone. */
-function sandboxesOf({ daemon, disk }: DaemonNode): readonly SandboxInfo[] {
+export function sandboxesOf({ daemon, disk }: DaemonNode): readonly SandboxInfo[] {
   if (daemon !== undefined) return daemon.runtime.sandboxes.list();
   const rows = [...disk.rows.local].filter(([key]) => key.startsWith("sandbox\0"));
   return rows.map(([, row]) => row as SandboxInfo).filter(({ status }) => status !== "STARTING");

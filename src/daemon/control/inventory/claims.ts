@@ -1,9 +1,9 @@
 /**
  * Keeps ids and names unique in the cluster without a quorum. A node first notes its claim and then
- * asks every member, so of two nodes that reach each other at least one sees the other's claim. If
- * both are undecided, the node with the higher id gives way. For a member that does not respond,
- * the inventory and the claims that it has recently made count instead, as any responding member
- * knows them. Only nodes without any member in common can give out a name twice.
+ * asks each member that may have the key, so of two nodes that reach each other at least one sees the
+ * other's claim. The arbiter says which members these are, and without its response all are asked.
+ * If both claims are undecided, the node with the higher id gives way. For a member that does not
+ * respond, the inventory and the claims that it has recently made count instead.
  *
  * The request behind a claim may still fail, so a claim never proves that an object exists. A
  * request that meets a claim withdraws its own, and tries again until the outcome is known. It
@@ -15,6 +15,7 @@ import {
   backoffMs,
   creationInProgressError,
   isCreationInProgress,
+  nodesOfSandboxId,
   type AppError,
   type NameKind,
 } from "../../../domain/index.ts";
@@ -62,13 +63,25 @@ export interface ClaimOptions {
   readonly keepUntil?: AbortSignal | undefined;
 }
 
+/** What a claim has learned from the arbiter. */
+export interface Rivals {
+  /** The members that may have one of the keys, besides those in `reported`. */
+  readonly nodes: readonly string[];
+  readonly reported?: readonly Claimant[] | undefined;
+  /** The members that have already failed to respond. */
+  readonly silent?: readonly string[];
+}
+
 export interface Claim extends ClaimOptions {
   readonly keys: readonly string[];
+  /** Without this function, all members are asked. */
+  readonly findRivals?: () => Promise<Rivals>;
   /** Makes `respond` run on a member. Rejects if the member does not respond. */
   readonly send: (nodeId: string) => Promise<readonly Claimant[]>;
 }
 
 const toPending = (key: string, node_id: string): Claimant => ({ key, node_id, is_pending: true });
+const toNodeId = ({ node_id }: Claimant): string => node_id;
 const isSettled = ({ is_pending }: Claimant): boolean => !is_pending;
 
 export class Claims {
@@ -142,6 +155,13 @@ export class Claims {
     return claimants;
   };
 
+  listClaimed = (): Iterable<string> => this.#own.keys();
+
+  /** Remembers another node's claim, for the case that the node stops responding. */
+  noteClaim(keys: readonly string[], nodeId: string): void {
+    for (const key of keys) this.#grant(key, nodeId);
+  }
+
   /** Call this when `find` has learned of the node's object, and so says whether it has the key. */
   forgetGrant(key: string, nodeId: string): void {
     this.#granted.get(key)?.delete(nodeId);
@@ -154,12 +174,13 @@ export class Claims {
    * So an object on a node that is up but does not respond only makes the request wait.
    */
   async #attempt<T>(
-    { keys, send, keepUntil }: Claim,
+    request: Claim,
     work: () => Promise<T>,
     unresolved: Map<string, Claimant>,
     mayMissDeletion: boolean,
   ): Promise<T> {
     const { members, nodes } = this.#deps;
+    const { keys, keepUntil } = request;
     const { self } = members;
     const isDoubtful = (claimant: Claimant): boolean =>
       mayMissDeletion && isSettled(claimant) && nodes.get(claimant.node_id)?.healthy === true;
@@ -169,7 +190,7 @@ export class Claims {
     for (const key of keys) this.#own.set(key, claim);
     const release = () => keys.forEach((key) => this.#own.delete(key));
     try {
-      const { confirmed, reported, silent } = await this.#askAll(send);
+      const { confirmed, reported, silent } = await this.#ask(request, [...unresolved.values()]);
       const up = claim.lostTo === undefined ? confirmed : [...confirmed, claim.lostTo];
       const known = [...reported, ...keys.flatMap(this.list), ...unresolved.values()];
       const unconfirmed = known.filter(({ node_id }) => silent.has(node_id));
@@ -205,22 +226,41 @@ export class Claims {
     throw creationInProgressError(this.#kind, key, { nodeId, isSilent: held.where === "down" });
   }
 
-  /** `confirmed` are the claimants that have said so themselves. */
-  async #askAll(send: Claim["send"]) {
+  /**
+   * Asks the rivals, and each member that anybody names as a claimant. If a claimant is silent, all
+   * members are asked, because each judges for itself whether its objects have expired.
+   * `confirmed` are the claimants that have said so themselves.
+   */
+  async #ask({ keys, send, findRivals }: Claim, unresolved: readonly Claimant[]) {
+    const { members } = this.#deps;
+    const rivals = await findRivals?.();
     const confirmed: Claimant[] = [];
-    const reported: Claimant[] = [];
-    const silent = new Set<string>();
-    const requests = this.#deps.members.others().map(async (nodeId) => {
+    const reported = [...(rivals?.reported ?? [])];
+    const silent = new Set(rivals?.silent);
+    const asked = new Set([members.self, ...silent]);
+    const ask = async (nodeId: string) => {
+      asked.add(nodeId);
       try {
         for (const claimant of await send(nodeId))
           (claimant.node_id === nodeId ? confirmed : reported).push(claimant);
       } catch {
         silent.add(nodeId);
       }
-    });
-    await Promise.all(requests);
-    return { confirmed, reported, silent };
+    };
+    for (;;) {
+      const named = [...reported, ...keys.flatMap(this.list), ...unresolved].map(toNodeId);
+      const wanted =
+        rivals === undefined || named.some((nodeId) => silent.has(nodeId))
+          ? members.others()
+          : [...rivals.nodes, ...named, ...keys.flatMap(this.#listHomes)];
+      const next = [...new Set(wanted)].filter((id) => !asked.has(id) && members.has(id));
+      if (next.length === 0) return { confirmed, reported, silent };
+      await Promise.all(next.map(ask));
+    }
   }
+
+  /** Nobody claims a generated id, which names its node instead. */
+  #listHomes = (key: string): string[] => nodesOfSandboxId(key, this.#deps.members.nodes());
 
   #grant(key: string, nodeId: string): void {
     const nowMs = this.#deps.clock.monotonic();

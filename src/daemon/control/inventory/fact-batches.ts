@@ -4,7 +4,8 @@
  * is ahead of its messages has another state hash, so the members would fetch the difference.
  *
  * A fact that cannot wait takes all waiting facts along. So the inventory and the counts of refs
- * that a lost node leaves behind describe the same moment.
+ * that a lost node leaves behind describe the same moment. A fact that decides about a name or a
+ * quota waits too, but is deposited with two voters at once, and takes the waiting facts there.
  */
 import {
   LIMITS,
@@ -12,6 +13,7 @@ import {
   findLimit,
   isInventoryId,
   nodesOfSandboxId,
+  sandboxKeys,
   type FactKind,
   type Quota,
   type RefsFact,
@@ -20,14 +22,18 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Facts } from "../records/records.ts";
 import type { WorkQueue } from "../../../system/work/work-queue.ts";
+import type { Deposit, FactDeposits } from "./fact-deposits.ts";
 
 /**
  * A leaky bucket of the changes that could wait. The node is busy above `busy`. The room above that
  * level keeps short pauses from ending the batches.
  */
 const BUCKET = { busy: 60, full: 66, leakPerSecond: 3 } as const;
+/** Delay that groups the changes of one moment, such as a sandbox's fact and its ref. */
+const MOMENT_MS = 2;
 
 export interface FactBatchDeps extends NodeDeps<"clock" | "queues" | "facts"> {
+  readonly getDeposits: () => Pick<FactDeposits, "isPossible" | "send">;
   readonly hasOtherMembers: () => boolean;
   /** Undefined if this node does not know the project. */
   readonly findQuota: (project: string) => Quota | undefined;
@@ -39,10 +45,17 @@ interface Series {
   /** Other nodes turn these states into events. Only STARTING is left out, if RUNNING follows. */
   readonly earlier: (RefsFact | undefined)[];
   latest: RefsFact | undefined;
+  /** Number of versions that deposits have taken. */
+  deposits: number;
 }
 
 type Sandbox = Omit<SandboxSummary, "node_id">;
 const readSandbox = (fact: RefsFact | undefined) => fact?.["sandbox"] as Sandbox | undefined;
+
+function listKeys(fact: RefsFact | undefined): string[] {
+  const sandbox = readSandbox(fact);
+  return sandbox === undefined ? [] : sandboxKeys(sandbox);
+}
 
 export class FactBatches {
   /** The node's facts. `put` resolves at once for a fact that waits, and `get` returns that fact. */
@@ -51,6 +64,10 @@ export class FactBatches {
   readonly #queue: WorkQueue;
   readonly #waiting = new Map<string, Series>();
   readonly #writing = new Map<string, Series>();
+  /** Ids of the waiting facts whose latest value no voter has. */
+  readonly #undeposited = new Set<string>();
+  #depositTimer: { cancel(): void } | undefined;
+  #lastWrite: Promise<unknown> | undefined;
   #level = 0;
   #levelAtMs = 0;
   #isStopped = false;
@@ -80,6 +97,15 @@ export class FactBatches {
     await this.#writeAll().catch(() => undefined);
   }
 
+  /**
+   * Writes the waiting facts if one of them is about such an id or name. The members then learn of a
+   * sandbox's deletion before they learn of its successor on another node. Never rejects.
+   */
+  async publishKeys(keys: readonly string[]): Promise<void> {
+    const isMeant = ({ latest }: Series) => listKeys(latest).some((key) => keys.includes(key));
+    if (this.#waiting.values().some(isMeant)) await this.#writeAll().catch(() => undefined);
+  }
+
   #get(id: string): RefsFact | undefined {
     const series = this.#waiting.get(id) ?? this.#writing.get(id);
     return series === undefined ? this.#deps.facts.get("refs", id) : series.latest;
@@ -87,41 +113,62 @@ export class FactBatches {
 
   async #put(id: string, value: RefsFact | undefined): Promise<void> {
     const before = this.#get(id);
-    const series = this.#waiting.get(id) ?? { published: before, earlier: [], latest: value };
+    const series = this.#waiting.get(id) ?? {
+      published: before,
+      earlier: [],
+      latest: value,
+      deposits: 0,
+    };
     const hasStarted =
       readSandbox(before)?.status === "STARTING" && readSandbox(value)?.status === "RUNNING";
     if (this.#waiting.has(id) && isInventoryId(id) && !hasStarted) series.earlier.push(before);
     series.latest = value;
     this.#waiting.set(id, series);
+    this.#undeposited.add(id);
+    const sandbox = readSandbox(value);
+    const isDecisive = sandbox !== undefined && this.#isDecisive(sandbox);
     const mayWait = isInventoryId(id)
-      ? this.#isRoutine(readSandbox(before), readSandbox(value)) && this.#fill(1)
+      ? isRoutine(readSandbox(before), sandbox) && this.#fill(1)
       : this.#mayCountWait(series) && this.#fill(0);
-    if (mayWait && !this.#isStopped) return this.#queue.addAfter(LIMITS.factBatchMs);
-    this.#queue.forget();
-    await this.#writeAll();
+    if (!mayWait || this.#isStopped || (isDecisive && !this.#deps.getDeposits().isPossible)) {
+      this.#queue.forget();
+      return this.#writeAll();
+    }
+    this.#queue.addAfter(LIMITS.factBatchMs);
+    if (isDecisive)
+      this.#depositTimer ??= this.#deps.clock.after(MOMENT_MS, () => void this.#deposit());
   }
 
-  /**
-   * Reports whether the change is the start or the deletion of a sandbox that decides nothing about
-   * names, quotas, volumes or copies while this node is down.
-   */
-  #isRoutine(before: Sandbox | undefined, sandbox: Sandbox | undefined): boolean {
-    if (sandbox === undefined) return false;
-    const { sandbox_id, status, project } = sandbox;
-    const isNew = before?.sandbox_id !== sandbox_id || before.status === "STARTING";
-    const isStart = isNew && (status === "STARTING" || status === "RUNNING");
+  /** Reports whether the sandbox decides about a name or a quota while this node is down. */
+  #isDecisive({ sandbox_id, name, project }: Sandbox): boolean {
     const quota = project === undefined ? {} : this.#deps.findQuota(project);
     return (
-      (isStart || status === "DELETED") &&
-      sandbox.name === undefined &&
-      nodesOfSandboxId(sandbox_id, [this.#deps.facts.nodeId]).length > 0 &&
-      sandbox.needed_volumes === undefined &&
-      sandbox.durable !== true &&
-      (sandbox.move_count ?? 0) === 0 &&
-      sandbox.moved_to === undefined &&
-      quota !== undefined &&
-      RESOURCES.every((resource) => findLimit(quota, resource) === undefined)
+      name !== undefined ||
+      nodesOfSandboxId(sandbox_id, [this.#deps.facts.nodeId]).length === 0 ||
+      quota === undefined ||
+      RESOURCES.some((resource) => findLimit(quota, resource) !== undefined)
     );
+  }
+
+  /** Facts that a voter has not confirmed go to all members at once. */
+  async #deposit(): Promise<void> {
+    const { facts, getDeposits } = this.#deps;
+    // A deposit's version must exceed that of a write which is under way.
+    while (this.#writing.size > 0) await this.#lastWrite;
+    this.#depositTimer = undefined;
+    const deposits = [...this.#undeposited].flatMap((id): Deposit | [] => {
+      const series = this.#waiting.get(id);
+      if (series === undefined) return [];
+      const { latest: value } = series;
+      const version = facts.getLastVersion("refs", id) + ++series.deposits;
+      const keys = readSandbox(value)?.status === "DELETED" ? [] : listKeys(value);
+      return { id, version, value, keys };
+    });
+    this.#undeposited.clear();
+    if (deposits.length === 0) return;
+    await getDeposits()
+      .send(deposits)
+      .catch(() => this.#queue.add());
   }
 
   #mayCountWait({ published, latest }: Series): boolean {
@@ -144,24 +191,47 @@ export class FactBatches {
   async #writeAll(): Promise<void> {
     const all = [...this.#waiting];
     this.#waiting.clear();
-    await Promise.all(all.map(([id, series]) => this.#write(id, series)));
+    this.#undeposited.clear();
+    const writes = all.map(([id, series]) => this.#write(id, series));
+    this.#lastWrite = Promise.allSettled([this.#lastWrite, ...writes]).then(() => undefined);
+    await Promise.all(writes);
   }
 
   async #write(id: string, series: Series): Promise<void> {
-    const { earlier, latest } = series;
+    const { earlier, latest, deposits } = series;
     this.#writing.set(id, series);
     try {
       // Not flushed: the next start publishes what the rows say.
-      await this.#deps.facts.put("refs", id, latest, { sync: false, earlier });
+      await this.#deps.facts.put("refs", id, latest, { sync: false, earlier, skipped: deposits });
     } catch (error) {
       if (this.#writing.get(id) === series && !this.#waiting.has(id)) {
         const published = this.#deps.facts.get("refs", id);
-        this.#waiting.set(id, { published, earlier: [], latest });
+        this.#waiting.set(id, { published, earlier: [], latest, deposits: 0 });
       }
+      const next = this.#waiting.get(id);
+      if (next !== undefined) next.deposits += deposits;
       this.#queue.addAfter(LIMITS.factBatchMs);
       throw error;
     } finally {
       if (this.#writing.get(id) === series) this.#writing.delete(id);
     }
   }
+}
+
+/**
+ * Reports whether the change is the start or the deletion of a sandbox that decides nothing about
+ * volumes or copies while this node is down.
+ */
+function isRoutine(before: Sandbox | undefined, sandbox: Sandbox | undefined): boolean {
+  if (sandbox === undefined) return false;
+  const { sandbox_id, status } = sandbox;
+  const isNew = before?.sandbox_id !== sandbox_id || before.status === "STARTING";
+  const isStart = isNew && (status === "STARTING" || status === "RUNNING");
+  return (
+    (isStart || status === "DELETED") &&
+    sandbox.needed_volumes === undefined &&
+    sandbox.durable !== true &&
+    (sandbox.move_count ?? 0) === 0 &&
+    sandbox.moved_to === undefined
+  );
 }

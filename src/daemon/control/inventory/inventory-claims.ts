@@ -1,14 +1,22 @@
 /** The claims for the ids and names of sandboxes and volumes, whose objects the inventory lists. */
 import { AppError, isSandboxSummary, sandboxKeys, volumeKey } from "../../../domain/index.ts";
 import { Claims, type ClaimDeps, type Claimant } from "./claims.ts";
+import type { FactDeposits } from "./fact-deposits.ts";
 import type { Inventory } from "./inventory.ts";
+import { NameDirectory, type NameDirectoryDeps } from "./name-directory.ts";
 
-interface InventoryClaimDeps extends ClaimDeps {
-  readonly inventory: Pick<Inventory, "findSandboxes" | "findVolumes" | "onRemoteChange">;
+export interface InventoryClaimDeps
+  extends ClaimDeps, Omit<NameDirectoryDeps, "getKeys" | "assertStarted"> {
+  readonly inventory: Pick<
+    Inventory,
+    "findSandboxes" | "findVolumes" | "sandboxes" | "volumes" | "onRemoteChange"
+  >;
+  readonly factDeposits: Pick<FactDeposits, "onDeposit">;
 }
 
-export function createInventoryClaims(deps: InventoryClaimDeps) {
-  const { inventory } = deps;
+/** @param assertStarted throws while this node does not know its objects */
+export function createInventoryClaims(deps: InventoryClaimDeps, assertStarted: () => void) {
+  const { inventory, members } = deps;
   const sandboxes = new Claims(deps, "sandbox", {
     find: (key) =>
       inventory.findSandboxes(key).map(({ node_id, sandbox_id, status }) => ({
@@ -30,7 +38,18 @@ export function createInventoryClaims(deps: InventoryClaimDeps) {
     else if (item.status !== "DELETED")
       for (const key of sandboxKeys(item)) sandboxes.forgetGrant(key, item.node_id);
   });
-  return { sandboxes, volumes };
+  deps.factDeposits.onDeposit((keys, nodeId) => sandboxes.noteClaim(keys, nodeId));
+  const describe = (claims: Claims, listKeys: () => string[]) => ({
+    list: claims.list,
+    listOwn: () => [...listKeys(), ...claims.listClaimed()],
+    noteClaim: claims.noteClaim.bind(claims),
+  });
+  const keys = {
+    sandbox: describe(sandboxes, () => inventory.sandboxes(members.self).flatMap(sandboxKeys)),
+    volume: describe(volumes, () => inventory.volumes(members.self).map(volumeKey)),
+  };
+  const directory = new NameDirectory({ ...deps, getKeys: (kind) => keys[kind], assertStarted });
+  return { sandboxes, volumes, directory };
 }
 
 function toTakenError(

@@ -2,6 +2,7 @@
  * One project's claims on this node: those that wait for a decision, and those that are granted.
  */
 import {
+  RESOURCES,
   START_WINDOW_MS,
   sumAmounts,
   toAmounts,
@@ -27,7 +28,7 @@ export interface Demand {
   /** What each object takes when the operation has succeeded. */
   readonly holdings: readonly Holding[];
   /** Number of sandboxes that begin to run. */
-  readonly starts?: number;
+  readonly starts?: number | undefined;
 }
 
 export interface Claim {
@@ -77,6 +78,23 @@ export function reportHoldings(holdings: Iterable<Holding>): NodeReport {
   };
 }
 
+/** The resources that a demand names, also with an amount of 0. */
+export const namedResources = ({ holdings, starts }: Demand) =>
+  RESOURCES.filter((resource) =>
+    resource === "starts_per_minute"
+      ? starts !== undefined
+      : holdings.some(({ amounts }) => resource in amounts),
+  );
+
+/** Joins demands that are decided together. */
+export function joinDemands(demands: readonly Demand[]): Demand {
+  const starts = demands.flatMap((demand) => demand.starts ?? []);
+  return {
+    holdings: demands.flatMap(({ holdings }) => holdings),
+    starts: starts.length === 0 ? undefined : starts.reduce((sum, count) => sum + count),
+  };
+}
+
 export const demandedAmounts = ({ holdings, starts = 0 }: Demand): Amounts =>
   sumAmounts([...holdings.map(({ amounts }) => amounts), { starts_per_minute: starts }]);
 
@@ -90,6 +108,8 @@ export class ProjectClaims {
   readonly waiting: WaitingClaim[] = [];
   /** True while the other nodes are being asked. */
   isDeciding = false;
+  /** The ticket of the latest survey that has reached this node, or was made by it. */
+  latestSurvey = 0;
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #granted = new Set<Demand>();
   /** Oldest first, like the next field. */
@@ -101,6 +121,11 @@ export class ProjectClaims {
 
   constructor(clock: Pick<Clock, "monotonic">) {
     this.#clock = clock;
+  }
+
+  /** Two surveys with one ticket, or in the wrong order, both count as outdated. */
+  noteSurvey(ticket: number): void {
+    this.latestSurvey = Math.max(ticket, this.latestSurvey + 1);
   }
 
   grant(demand: Demand): Claim {

@@ -1,6 +1,6 @@
-/** The request by which a node learns what a project has, and is about to get, on another node. */
+/** The requests by which a node learns what a project has, and is about to get, on another node. */
 import { z } from "zod";
-import { amountsSchema } from "../../../domain/index.ts";
+import { amountsSchema, quotaSchema } from "../../../domain/index.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 
 const bytes = z.number().nonnegative();
@@ -23,19 +23,51 @@ const reportSchema = z.object({
 });
 export type NodeReport = z.infer<typeof reportSchema>;
 
+/** The responses of the members to one survey. */
+export interface Reports {
+  readonly byNode: ReadonlyMap<string, NodeReport>;
+  /** Their reports are made from the inventory. */
+  readonly unanswered: readonly string[];
+}
+
+const project = z.string().max(256);
+const ticket = z.number().int().nonnegative();
+
 export const quotaProtocol = defineProtocol({
   id: "quotas",
   subject: "a question about a project's use",
   methods: {
     report: {
       /** Claims that the node makes after this request get a later ticket. */
-      request: z.object({ project: z.string().max(256), ticket: z.number().int().nonnegative() }),
+      request: z.object({ project, ticket }),
       response: reportSchema,
+      timeoutMs: 5_000,
+    },
+    /** Asks the arbiter about all claims that wait on the sender. */
+    arbitrate: {
+      request: z.object({
+        project,
+        node_id: z.string().max(256),
+        /** At least that of each claim. */
+        ticket,
+        /** The ticket of the latest survey that has reached the sender. */
+        latest_survey: ticket,
+        /** As the sender knows them. */
+        limits: quotaSchema,
+        holdings: z.array(z.object({ key: z.string(), amounts: amountsSchema.partial() })),
+        starts: z.number().nonnegative().optional(),
+      }),
+      /** Without `reports`, the claims fit under the bound from the survey with this ticket. */
+      response: z.object({
+        ticket,
+        reports: z.array(z.tuple([z.string(), reportSchema])).optional(),
+        unanswered: z.array(z.string()).optional(),
+      }),
       timeoutMs: 5_000,
     },
     /** Removes that much of the project's cached build steps, as far as no build needs them. */
     dropCache: {
-      request: z.object({ project: z.string().max(256), bytes }),
+      request: z.object({ project, bytes }),
       response: z.object({ freed_bytes: bytes }),
       timeoutMs: 30_000,
     },

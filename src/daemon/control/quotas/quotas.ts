@@ -1,15 +1,16 @@
 /**
- * Decides whether a project may get more, without a quorum and without a node that counts for all.
+ * Decides whether a project may get more, without a quorum.
  *
- * A node first notes a claim with a ticket, and then asks the other members what the project has
- * there. It counts their objects, their granted claims, and their waiting claims with an earlier
- * ticket. A member that was asked gives only later tickets from then on (a Lamport clock). So of
- * any two claims the later one counts the earlier one, and nodes that reach each other never exceed
- * a limit together. A member that does not respond counts with what the inventory has of it.
+ * A node first notes a claim with a ticket, and then asks the arbiter. Unless the claim clearly fits,
+ * the arbiter makes a **survey**: it asks all members what the project has there. Without an arbiter,
+ * the node makes the survey itself. The node counts the members' objects, their granted claims, and
+ * their waiting claims with an earlier ticket. A member that was asked gives only later tickets from
+ * then on (a Lamport clock). So of any two claims the later one counts the earlier one, and nodes
+ * that reach each other never exceed a limit together. A member that does not respond counts with
+ * what the inventory has of it.
  */
 import {
   AppError,
-  RESOURCES,
   findLimit,
   findRefusal,
   sumAmounts,
@@ -19,23 +20,40 @@ import {
   quotaSchema,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { ListArbiters } from "../inventory/arbiters.ts";
+import type { FactDeposits } from "../inventory/fact-deposits.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import type { RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import {
   ProjectClaims,
   demandedAmounts,
+  joinDemands,
+  namedResources,
   reportHoldings,
   type Claim,
   type Demand,
   type WaitingClaim,
 } from "./claims.ts";
 import { sandboxHolding, templateHolding, volumeHolding, type Holding } from "./holdings.ts";
-import { quotaProtocol, type NodeReport } from "./quota-rpc.ts";
+import { QuotaArbiter, type QuotaArbiterDeps, type Survey } from "./quota-arbiter.ts";
+import { quotaProtocol, type NodeReport, type Reports } from "./quota-rpc.ts";
 import type { TemplateSizes } from "./template-sizes.ts";
 
-export interface QuotaDeps extends NodeDeps<"clock" | "transport" | "members"> {
-  readonly projects: { find(name: string): Quota | undefined; read(name: string): Promise<Quota> };
+/** The arbiter waits this long for a member. The nodes with the claims then ask that member again. */
+const ARBITER_WAIT_MS = 1_000;
+/** After the arbiter, its successor is asked, which has the deposits of the arbiter too. */
+const ASKED_ARBITERS = 2;
+
+export interface QuotaDeps extends NodeDeps<
+  "clock" | "hub" | "transport" | "members" | "liveness"
+> {
+  readonly listArbiters: ListArbiters;
+  readonly factDeposits: Pick<FactDeposits, "adopt">;
+  readonly projects: QuotaArbiterDeps["projects"] & {
+    find(name: string): Quota | undefined;
+    read(name: string): Promise<Quota>;
+  };
   readonly inventory: Pick<Inventory, "projectSandboxes" | "projectVolumes">;
   readonly templateSizes: Pick<TemplateSizes, "list">;
   /** Returns undefined until the node has found the sandboxes of its last run. */
@@ -54,35 +72,33 @@ export interface OwnHoldings {
   dropCache(project: string, bytes: number): Promise<number>;
 }
 
-interface Reports {
-  readonly byNode: ReadonlyMap<string, NodeReport>;
-  readonly unanswered: readonly string[];
-}
-
 export const NO_CLAIM: Claim = { done: () => undefined, cancel: () => undefined };
-
-/** The resources that a demand names, also with an amount of 0. */
-const namedResources = ({ holdings, starts }: Demand) =>
-  RESOURCES.filter((resource) =>
-    resource === "starts_per_minute"
-      ? starts !== undefined
-      : holdings.some(({ amounts }) => resource in amounts),
-  );
 
 export class Quotas {
   readonly #deps: QuotaDeps;
   readonly #client: RpcClient<typeof quotaProtocol.methods>;
   readonly #claims = new Map<string, ProjectClaims>();
+  readonly #arbiter: QuotaArbiter;
   #ticket = 0;
 
   constructor(deps: QuotaDeps) {
     this.#deps = deps;
+    this.#arbiter = new QuotaArbiter({
+      ...deps,
+      survey: (project) => this.#surveyAll(project),
+      total: (project, reports) => this.#total(project, reports),
+      getLatestSurvey: (project) => this.#claimsOf(project).latestSurvey,
+    });
     const handlers: RpcHandlers<typeof quotaProtocol.methods> = {
       report: async ({ project, ticket }) => {
-        this.#ticket = Math.max(this.#ticket, ticket);
         // A question without a ticket is about the present use, and not about a claim.
+        if (ticket > 0) this.#noteSurvey(project, ticket);
         if (ticket === 0 || this.#limitsDisk(project)) await deps.findHoldings()?.measure(project);
         return this.#ownReport(project);
+      },
+      arbitrate: (request) => {
+        this.#ticket = Math.max(this.#ticket, request.ticket);
+        return this.#arbiter.arbitrate(request);
       },
       dropCache: async ({ project, bytes }) => ({
         freed_bytes: (await deps.findHoldings()?.dropCache(project, bytes)) ?? 0,
@@ -108,8 +124,7 @@ export class Quotas {
     if (namedResources(demand).every((resource) => findLimit(quota, resource) === undefined)) {
       return NO_CLAIM;
     }
-    // The time keeps tickets rising over a restart. Otherwise clocks play no part.
-    const ticket = (this.#ticket = Math.max(this.#ticket + 1, Math.floor(this.#deps.clock.now())));
+    const ticket = this.#takeTicket();
     const claims = this.#claimsOf(project);
     return new Promise((grant, refuse) => {
       claims.waiting.push({ ...demand, ticket, grant, refuse });
@@ -162,7 +177,7 @@ export class Quotas {
    * @throws AppError sandbox_unavailable until this node knows its sandboxes
    */
   async measureDisk(project: string): Promise<number> {
-    const { byNode } = await this.#dropCacheAndMeasure(project, 0, []);
+    const { byNode } = await this.#dropCache(project, 0, await this.#measure(project, 0), []);
     return this.#total(project, [...byNode.values(), this.#ownReport(project)]).disk_bytes;
   }
 
@@ -179,6 +194,21 @@ export class Quotas {
     return limit - this.#total(project, reports).disk_bytes + cached;
   }
 
+  stop(): void {
+    this.#arbiter.stop();
+  }
+
+  /** The time keeps tickets rising over a restart. Otherwise clocks play no part. */
+  #takeTicket(): number {
+    return (this.#ticket = Math.max(this.#ticket + 1, Math.floor(this.#deps.clock.now())));
+  }
+
+  #noteSurvey(project: string, ticket: number): void {
+    const claims = this.#claimsOf(project);
+    claims.noteSurvey(ticket);
+    this.#ticket = Math.max(this.#ticket, claims.latestSurvey);
+  }
+
   #limitsDisk = (project: string): boolean =>
     findLimit(this.limits(project), "disk_bytes") !== undefined;
 
@@ -189,15 +219,15 @@ export class Quotas {
   }
 
   /**
-   * Like `#measure`, after removing the cached build steps that keep the added holdings from
-   * fitting: a cache must never be the reason for a refusal.
+   * Removes the cached build steps that keep the added holdings from fitting: a cache must never be
+   * the reason for a refusal. @returns the other nodes' reports after that
    */
-  async #dropCacheAndMeasure(
+  async #dropCache(
     project: string,
     ticket: number,
+    others: Reports,
     added: readonly Holding[],
   ): Promise<Reports> {
-    const others = await this.#measure(project, ticket);
     const limit = findLimit(this.limits(project), "disk_bytes");
     if (limit === undefined || this.#deps.findHoldings() === undefined) return others;
     const { self } = this.#deps.members;
@@ -226,20 +256,15 @@ export class Quotas {
     claims.isDeciding = true;
     while (claims.waiting.length > 0) {
       const round = [...claims.waiting];
-      const wantsDisk = round.some((claim) => namedResources(claim).includes("disk_bytes"));
-      const others = await (wantsDisk && this.#limitsDisk(project)
-        ? this.#dropCacheAndMeasure(
-            project,
-            this.#ticket,
-            round.flatMap(({ holdings }) => holdings),
-          )
-        : this.#askOthers(project, this.#ticket));
-      const quota = this.#deps.projects.find(project) ?? known;
+      const getQuota = () => this.#deps.projects.find(project) ?? known;
+      const verdict = await this.#ask(project, getQuota(), joinDemands(round));
+      // A survey since the arbiter's may have left these claims out, because of their tickets.
+      if ("fitsAt" in verdict && verdict.fitsAt < claims.latestSurvey) continue;
       // Nothing is awaited from here on, so a report has each claim as waiting or as granted.
       for (const claim of round) {
         claims.waiting.shift();
         try {
-          this.#assertFits(project, quota, claim, others);
+          if ("byNode" in verdict) this.#assertFits(project, getQuota(), claim, verdict);
           claim.grant(claims.grant(claim));
         } catch (error) {
           claim.refuse(error);
@@ -247,6 +272,62 @@ export class Quotas {
       }
     }
     claims.isDeciding = false;
+  }
+
+  /**
+   * Never rejects.
+   * @returns the other nodes' reports, or the ticket of the survey after which the demand fits
+   */
+  async #ask(
+    project: string,
+    limits: Quota,
+    demand: Demand,
+  ): Promise<Reports | { fitsAt: number }> {
+    const { members, findHoldings } = this.#deps;
+    const response = await this.#askArbiter(project, limits, demand);
+    if (response !== undefined && response.reports === undefined)
+      return { fitsAt: response.ticket };
+    const known = new Map(response?.reports);
+    known.delete(members.self);
+    // This node may reach a member that the arbiter does not.
+    const missing = members
+      .others()
+      .filter((nodeId) => !known.has(nodeId) || response?.unanswered?.includes(nodeId));
+    const wantsDisk = namedResources(demand).includes("disk_bytes") && this.#limitsDisk(project);
+    const [others] = await Promise.all([
+      this.#askOthers(project, this.#ticket, { nodeIds: missing, known }),
+      wantsDisk && findHoldings()?.measure(project),
+    ]);
+    return wantsDisk ? this.#dropCache(project, this.#ticket, others, demand.holdings) : others;
+  }
+
+  async #askArbiter(project: string, limits: Quota, { holdings, starts }: Demand) {
+    for (const arbiter of this.#deps.listArbiters().slice(0, ASKED_ARBITERS)) {
+      const response = await this.#client
+        .call(arbiter, "arbitrate", {
+          project,
+          node_id: this.#deps.members.self,
+          ticket: this.#ticket,
+          latest_survey: this.#claimsOf(project).latestSurvey,
+          limits: quotaSchema.parse(limits),
+          holdings,
+          starts,
+        })
+        .catch(() => undefined);
+      if (response !== undefined) return response;
+    }
+    return undefined;
+  }
+
+  /** @throws AppError sandbox_unavailable until this node knows its sandboxes */
+  async #surveyAll(project: string): Promise<Survey> {
+    const ticket = this.#takeTicket();
+    const [{ byNode, unanswered }] = await Promise.all([
+      this.#askOthers(project, ticket, { timeoutMs: ARBITER_WAIT_MS }),
+      this.#limitsDisk(project) && this.#deps.findHoldings()?.measure(project),
+    ]);
+    const all = new Map(byNode).set(this.#deps.members.self, this.#ownReport(project));
+    return { ticket, byNode: all, unanswered };
   }
 
   /** @throws AppError quota_exceeded */
@@ -307,18 +388,30 @@ export class Quotas {
     return claims.report([...holdings.sum(project, keys), ...written, ...added]);
   }
 
-  /** Never rejects. */
-  async #askOthers(project: string, ticket: number): Promise<Reports> {
-    const { members } = this.#deps;
-    const byNode = new Map<string, NodeReport>();
+  /**
+   * Never rejects.
+   * @param options.known the reports of the members that are not asked, or do not respond
+   */
+  async #askOthers(
+    project: string,
+    ticket: number,
+    options: { nodeIds?: readonly string[]; known?: Reports["byNode"]; timeoutMs?: number } = {},
+  ): Promise<Reports> {
+    const { members, factDeposits } = this.#deps;
+    const { nodeIds = members.others(), known, ...limit } = options;
+    // Completing the arbiter's survey is no new survey, because that survey has the claims.
+    if (ticket > 0 && (known?.size ?? 0) === 0) this.#noteSurvey(project, ticket);
+    const byNode = new Map(known);
     const unanswered: string[] = [];
     await Promise.all(
-      members.others().map(async (nodeId) => {
+      nodeIds.map(async (nodeId) => {
         const report = await this.#client
-          .call(nodeId, "report", { project, ticket })
+          .call(nodeId, "report", { project, ticket }, limit)
           .catch(() => undefined);
-        if (report === undefined) unanswered.push(nodeId);
-        byNode.set(nodeId, report ?? this.#lastKnown(project, nodeId));
+        if (report !== undefined) return void byNode.set(nodeId, report);
+        unanswered.push(nodeId);
+        await factDeposits.adopt(nodeId).catch(() => undefined);
+        byNode.set(nodeId, known?.get(nodeId) ?? this.#lastKnown(project, nodeId));
       }),
     );
     return { byNode, unanswered: unanswered.sort() };

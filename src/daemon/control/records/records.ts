@@ -76,9 +76,13 @@ interface PutOptions {
   readonly local?: readonly LocalWrite[];
   /** Values that the fact has had since its last write. Listeners get them, but the disk does not. */
   readonly earlier?: readonly unknown[];
+  /** Number of versions after the present one that other nodes may have with other values. */
+  readonly skipped?: number;
 }
 
 export interface Facts {
+  /** No node has a later version of the fact. The next write gets the versions above. */
+  getLastVersion(kind: FactKind, id: string): number;
   readonly nodeId: string;
   get<K extends FactKind>(kind: K, id: string): FactValues[K] | undefined;
   /** Publishes a fact. `undefined` publishes its absence. */
@@ -187,21 +191,26 @@ export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Fac
   const startedAt = time();
   /** Facts that were written since the start. */
   const written = new Set<string>();
+  const getLastVersion = (kind: FactKind, id: string): number => {
+    const current = catalog.get(nodeId, kind, id);
+    const gap = written.has(`${kind}/${id}`) ? 0 : LOST_VERSIONS;
+    return current === undefined ? time() : Math.max(current.version + gap, startedAt);
+  };
   const write = async (kind: FactKind, id: string, value: unknown, options?: PutOptions) => {
     const current = catalog.get(nodeId, kind, id);
     const key = `${kind}/${id}`;
-    const gap = written.has(key) ? 0 : LOST_VERSIONS;
-    const last = current === undefined ? time() : Math.max(current.version + gap, startedAt);
+    const last = getLastVersion(kind, id);
     const entries = [...(options?.earlier ?? []), value].map((version, index) =>
-      createEntry(nodeId, kind, id, last + 1 + index, version),
+      createEntry(nodeId, kind, id, last + (options?.skipped ?? 0) + 1 + index, version),
     );
     // If a crash lost this gap, the next start would give the same version to another value.
-    const needsFlush = gap > 0 && current !== undefined && last > startedAt;
+    const needsFlush = !written.has(key) && current !== undefined && last > startedAt;
     await catalog.merge(entries, needsFlush ? { ...options, sync: true } : options);
     written.add(key);
   };
   return {
     nodeId,
+    getLastVersion,
     get: (kind, id) => catalog.get(nodeId, kind, id)?.value,
     put: (kind, id, value, options = {}) =>
       inOrder.run(`${kind}/${id}`, async () => {

@@ -24,13 +24,16 @@ import {
   volumeSchema,
   whyBoundToNode,
 } from "../../../../domain/index.ts";
-import type { NodeDeps } from "../../deps/node-deps.ts";
 import { defineProtocol, type RpcRequest } from "../../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
 import type { Nodes } from "../../records/nodes.ts";
 import type { Records } from "../../records/records.ts";
 import { claimantSchema, type ClaimOptions, type Claimant } from "../../inventory/claims.ts";
-import { createInventoryClaims } from "../../inventory/inventory-claims.ts";
+import type { FactBatches } from "../../inventory/fact-batches.ts";
+import {
+  createInventoryClaims,
+  type InventoryClaimDeps,
+} from "../../inventory/inventory-claims.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import { trackReportedIds } from "../../inventory/reported-ids.ts";
 import {
@@ -138,9 +141,11 @@ export interface SandboxRpc {
   volumes(nodeId: string, key?: string, user?: SandboxSummary): Promise<readonly VolumeInfo[]>;
   /** Lists at least those sandboxes of another node that need the volume, or any volume. */
   listNeeding(nodeId: string, key?: string): Promise<SandboxInfo[]>;
+  stop(): Promise<void>;
 }
 
-export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "members"> {
+export interface SandboxRpcDeps extends InventoryClaimDeps {
+  readonly factBatches: Pick<FactBatches, "publishKeys">;
   readonly nodes: Pick<Nodes, "get" | "all">;
   readonly records: Pick<Records, "get">;
   readonly sandboxes: Pick<
@@ -162,7 +167,11 @@ function fitIntoFrame(page: SandboxPage): SandboxPage {
 
 export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes, inventory } = deps;
-  const claims = createInventoryClaims(deps);
+  /** A node that is starting does not know its sandboxes yet. The others use its inventory. */
+  const assertStarted = (): void => {
+    if (!inventory.isStarted) throw new AppError("peer_unreachable", `${members.self} is starting`);
+  };
+  const claims = createInventoryClaims(deps, assertStarted);
   const wasReported = trackReportedIds(inventory);
   const whyBound = (sandbox: SandboxSummary): string | undefined => {
     const template = deps.records.get("template", sandbox.template_id);
@@ -195,21 +204,20 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     const { sandbox_id, move_count } = found;
     return { moved_to, found: { sandbox_id, is_ended: live === undefined, move_count } };
   };
-  /** A node that is starting does not know its sandboxes yet. The others use its inventory. */
-  const assertStarted = (): void => {
-    if (!inventory.isStarted) throw new AppError("peer_unreachable", `${members.self} is starting`);
-  };
   const toNode = (peer: string): string => members.findNode(peer) ?? peer;
   serveRpc(transport, sandboxProtocol, {
-    find({ sandbox, claim }, peer) {
+    async find({ sandbox, claim }, peer) {
       assertStarted();
       if (claim === undefined) return findHere(sandbox);
+      await deps.factBatches.publishKeys(claim);
+      claims.directory.noteDirectClaim("sandbox", claim, toNode(peer));
       return { holders: claims.sandboxes.respond(claim, toNode(peer)) };
     },
     async volumes({ name, claim, user }, peer) {
       if (claim !== true || name === undefined)
         return { volumes: await deps.ownVolumes(name, user) };
       assertStarted();
+      claims.directory.noteDirectClaim("volume", [name], toNode(peer));
       return { volumes: [], holders: claims.volumes.respond([name], toNode(peer)) };
     },
     signed: (signed) => ({ sandbox_id: sandboxes.findSigner(signed) }),
@@ -274,16 +282,20 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   };
 
   return {
+    stop: claims.directory.stop,
     find: (reference) => findInCluster({ members, inventory, findOn, wasReported }, reference),
     list: (filter) => listCluster({ members, inventory, whyBound, pageOf }, filter),
     listSummaries: (filter) => listSummaries({ members, inventory, whyBound, pageOf }, filter),
-    claimSandbox: (keys, start, options) =>
-      claims.sandboxes.hold({ ...options, keys, send: (to) => claimSandboxOn(to, keys) }, start),
-    claimVolume: (key, create, options) =>
-      claims.volumes.hold(
-        { ...options, keys: [key], send: (to) => claimVolumeOn(to, key) },
-        create,
-      ),
+    claimSandbox(keys, start, options) {
+      const findRivals = () => claims.directory.findRivals("sandbox", keys);
+      const send = (to: string) => claimSandboxOn(to, keys);
+      return claims.sandboxes.hold({ ...options, keys, findRivals, send }, start);
+    },
+    claimVolume(key, create, options) {
+      const findRivals = () => claims.directory.findRivals("volume", [key]);
+      const send = (to: string) => claimVolumeOn(to, key);
+      return claims.volumes.hold({ ...options, keys: [key], findRivals, send }, create);
+    },
     async findSigner(signed) {
       const found = await Promise.all(
         members.others().map(async (nodeId) => {

@@ -7,9 +7,15 @@ const inProgress = { meta: { reason: "creation_in_progress" } };
 const outcomes = async (starts: readonly Promise<unknown>[]) =>
   (await Promise.allSettled(starts)).map(({ status }) => status === "fulfilled");
 
-describe("an id or name", () => {
+describe.each(["none", "the first", "the last"])("an id or name, with %s as arbiter", (choice) => {
+  async function make(...names: string[]): Promise<InventoryNet> {
+    const net = await InventoryNet.make(...names);
+    if (choice !== "none") await net.appoint(names.at(choice === "the first" ? 0 : -1)!);
+    return net;
+  }
+
   it("is refused on every node, as an id and as a name, until its sandbox is deleted", async () => {
-    const net = await InventoryNet.make("a", "b");
+    const net = await make("a", "b");
     await net.node("a").start({ sandbox_id: "one", name: "web" });
     for (const node of [net.node("a"), net.node("b")]) {
       for (const key of ["one", "web"]) {
@@ -25,7 +31,7 @@ describe("an id or name", () => {
   });
 
   it("goes to exactly one of several simultaneous requests", async () => {
-    const net = await InventoryNet.make("a", "b", "c");
+    const net = await make("a", "b", "c");
     const nodes = ["c", "b", "a", "a"].map((name) => net.node(name));
     const byName = nodes.map((node, at) => node.start({ sandbox_id: `s${at}`, name: "web" }));
     const byId = nodes.map((node) => node.start({ sandbox_id: "same" }));
@@ -36,7 +42,7 @@ describe("an id or name", () => {
   });
 
   it("is not taken from a start that is under way, and is free when that fails", async () => {
-    const net = await InventoryNet.make("a", "b");
+    const net = await make("a", "b");
     const failing = net.node("b").rpc.claimSandbox(["web"], async () => {
       await expect(net.node("a").start({ sandbox_id: "web" })).rejects.toMatchObject(inProgress);
       throw new Error("no memory");
@@ -46,7 +52,7 @@ describe("an id or name", () => {
   });
 
   it("ends its wait for another request when its own request is aborted", async () => {
-    const net = await InventoryNet.make("a");
+    const net = await make("a");
     const { rpc } = net.node("a");
     const signal = AbortSignal.abort(new Error("cancelled"));
     const claim = () => rpc.claimSandbox(["web"], async () => undefined, { signal });
@@ -54,21 +60,21 @@ describe("an id or name", () => {
   });
 
   it("is refused at once if one key has a sandbox and the other only a claim", async () => {
-    const net = await InventoryNet.make("a", "b", "c");
+    const net = await make("a", "b", "c");
     await net.node("c").start({ sandbox_id: "one" });
     const start = () => net.node("a").start({ sandbox_id: "one", name: "web" });
     await expect(net.node("b").rpc.claimSandbox(["web"], start)).rejects.toMatchObject(taken);
   });
 
   it("goes to one of two requests that each want the other's key as well", async () => {
-    const net = await InventoryNet.make("a", "b");
+    const net = await make("a", "b");
     const a = net.node("a").start({ sandbox_id: "one", name: "two" });
     const b = net.node("b").start({ sandbox_id: "two", name: "one" });
     expect(await Promise.allSettled([a, b])).toMatchObject([{ value: {} }, { reason: taken }]);
   });
 
   it("is not called taken for a start or a claim on another node", async () => {
-    const net = await InventoryNet.make("a", "b");
+    const net = await make("a", "b");
     const [a, b] = [net.node("a"), net.node("b")];
     const startTwice = () => {
       b.put({ sandbox_id: "one", name: "web" });
@@ -83,7 +89,7 @@ describe("an id or name", () => {
   });
 
   it("stays taken while its node is down or starting, until that node is removed", async () => {
-    const net = await InventoryNet.make("a", "b", "c");
+    const net = await make("a", "b", "c");
     net.node("a").put({ sandbox_id: "one", name: "web" });
     // Only c has heard of it.
     await net.gossip(["c"]);
@@ -98,14 +104,14 @@ describe("an id or name", () => {
   });
 
   it("goes to one of two nodes that reach only a third one", async () => {
-    const net = await InventoryNet.make("a", "b", "c");
+    const net = await make("a", "b", "c");
     net.cut("a", "b");
     const starts = ["a", "b"].map((name) => net.node(name).start({ sandbox_id: "web" }));
     expect(await outcomes(starts)).toEqual([true, false]);
   });
 
   it("is free right after a deletion behind a broken link, and taken without that deletion", async () => {
-    const net = await InventoryNet.make("a", "b", "c");
+    const net = await make("a", "b", "c");
     await net.node("a").start({ sandbox_id: "web" });
     await net.gossip();
     net.healthy.add("a");
@@ -124,7 +130,7 @@ describe("an id or name", () => {
   });
 
   it("is free when its node has deleted the sandbox before it went down", async () => {
-    const net = await InventoryNet.make("a", "b");
+    const net = await make("a", "b");
     await net.node("a").start({ sandbox_id: "web" });
     await net.gossip();
     net.node("a").remove("web");
@@ -174,4 +180,68 @@ it("a duplicate of a partition is refused with both candidates, unless its node 
   }
   net.node("b").remove("two");
   expect(await net.node("a").rpc.find("web")).toMatchObject({ location: { nodeId: "a" } });
+});
+
+describe("the arbiter", () => {
+  const NODES = ["a", "b", "c", "d", "e"];
+
+  it("is the only member that the claim of a free name asks", async () => {
+    const net = await InventoryNet.make(...NODES);
+    await net.appoint("a");
+    net.traffic.requests = 0;
+    await net.node("c").start({ sandbox_id: "one", name: "web" });
+    await net.node("d").createVolume("data");
+    expect(net.traffic.requests).toBe(2);
+    await expect(net.node("e").start({ sandbox_id: "web" })).rejects.toMatchObject(taken);
+    expect(net.traffic.requests).toBe(4);
+  });
+
+  it.each(["restarts", "is replaced"])("knows names without gossip when it %s", async (event) => {
+    const net = await InventoryNet.make(...NODES);
+    await net.appoint("a");
+    await net.node("c").start({ sandbox_id: "one", name: "web" });
+    await net.node("c").createVolume("data");
+    if (event === "restarts") await net.restart("a");
+    else net.arbiter = "b";
+    // The first claims come before the members' keys are listed, and the others after that.
+    for (const name of ["d", "e", "d", "e"]) {
+      await expect(net.node(name).start({ sandbox_id: "web" })).rejects.toMatchObject(taken);
+      await expect(net.node(name).createVolume("data")).rejects.toThrow("already exists");
+      await new Promise(setImmediate);
+    }
+  });
+
+  it("knows the names that were given out while another node was the arbiter", async () => {
+    const net = await InventoryNet.make(...NODES);
+    await net.appoint("a");
+    net.cut("a", "b", "c");
+    await net.appoint("b");
+    await net.node("c").start({ sandbox_id: "one", name: "web" });
+    net.heal();
+    net.arbiter = "a";
+    await expect(net.node("d").start({ sandbox_id: "web" })).rejects.toMatchObject(taken);
+  });
+
+  it("need not be reached by a node whose names the others then respect", async () => {
+    const net = await InventoryNet.make(...NODES);
+    await net.appoint("a");
+    net.cut("a", "c");
+    await net.node("c").start({ sandbox_id: "one", name: "web" });
+    net.clock.time += 60_000;
+    await expect(net.node("d").start({ sandbox_id: "web" })).rejects.toMatchObject(taken);
+  });
+
+  it("forgets former names, but no present name", async () => {
+    const net = await InventoryNet.make(...NODES);
+    await net.appoint("a");
+    const node = net.node("c");
+    await node.start({ sandbox_id: "kept" });
+    for (let number = 0; number < 1_100; number++)
+      await node.rpc.claimSandbox([`former-${number}`], async () => undefined);
+    net.clock.time += 60_000;
+    net.traffic.requests = 0;
+    await net.node("d").start({ sandbox_id: "former-0" });
+    expect(net.traffic.requests).toBe(1);
+    await expect(net.node("d").start({ sandbox_id: "kept" })).rejects.toMatchObject(taken);
+  });
 });

@@ -14,6 +14,7 @@ import { shareProgress } from "../../../../../src/daemon/control/webhooks/progre
 import { AppError, runtimeRefSchema, storageSchema } from "../../../../../src/domain/index.ts";
 import { generateExamples } from "../../../../fuzz/examples.ts";
 import { aManifest } from "../../../../support/bundle.ts";
+import { createQueues } from "../../../../support/work.ts";
 
 type Handler = (from: string, body: Uint8Array) => Promise<Uint8Array>;
 
@@ -37,6 +38,8 @@ function pair<Part>(create: (deps: never) => Part, deps: (self: string) => objec
       self,
       nodes: () => ["a", "b"],
       others: () => [other],
+      has: () => true,
+      onChange: subscribe,
       findPeer: (node: string) => `peer-${node}`,
       findNode: (peer: string) => peer.slice("peer-".length),
     };
@@ -108,6 +111,11 @@ const sandboxes = () =>
       saved: { list: () => [] },
     },
     ownVolumes: () => [],
+    queues: createQueues(),
+    liveness: { onChange: subscribe },
+    listArbiters: () => [],
+    factBatches: { publishKeys: () => undefined },
+    factDeposits: { onDeposit: subscribe },
   }));
 
 const scan = { node_id: "b", healthy: true, scanned: 1, stale: 0, unknown: 0, changed: 0 };

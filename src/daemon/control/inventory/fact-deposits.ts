@@ -1,0 +1,121 @@
+/**
+ * Keeps facts that wait for their batch at two voters. If the batch does not follow, because its
+ * node has died, these voters put the facts into their catalogs, from which all members fetch them.
+ * So the inventory of a dead node has each name and each share of a quota, although the other
+ * members have got no message for them.
+ */
+import { z } from "zod";
+import { LIMITS } from "../../../domain/index.ts";
+import type { Replication } from "../../../gossip/index.ts";
+import type { WorkQueue } from "../../../system/work/work-queue.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { defineProtocol } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
+import type { ListArbiters } from "./arbiters.ts";
+
+/** With the node itself, three hosts have each fact. */
+const KEEPERS = 2;
+/** A batch that has not come within this time is taken for lost. */
+const KEEP_MS = 2 * LIMITS.factBatchMs;
+
+const depositSchema = z.object({
+  id: z.string().min(1).max(512),
+  /** Above the fact's last version, and below those of its batch. */
+  version: z.number().int().positive(),
+  /** Checked only if the fact is needed. Absent for a tombstone. */
+  value: z.unknown().optional(),
+  /** The id and name of the fact's sandbox, unless it is deleted. */
+  keys: z.array(z.string().max(1_024)).max(8),
+});
+export type Deposit = z.infer<typeof depositSchema>;
+
+const PROTOCOL = defineProtocol({
+  id: "deposits",
+  subject: "a deposit of facts",
+  methods: {
+    keep: {
+      request: z.object({ facts: z.array(depositSchema) }),
+      response: z.object({}),
+      timeoutMs: LIMITS.factBatchMs,
+    },
+  },
+});
+
+export interface FactDepositDeps extends NodeDeps<"clock" | "queues" | "transport" | "members"> {
+  readonly listArbiters: ListArbiters;
+  readonly adopt: Replication["adopt"];
+}
+
+export class FactDeposits {
+  readonly #deps: FactDepositDeps;
+  readonly #client: RpcClient<typeof PROTOCOL.methods>;
+  readonly #queue: WorkQueue;
+  /** By node, oldest first. */
+  readonly #kept = new Map<string, { readonly atMs: number; readonly facts: Deposit[] }[]>();
+  readonly #listeners = new Set<(keys: readonly string[], nodeId: string) => void>();
+
+  constructor(deps: FactDepositDeps) {
+    const { clock, queues, transport, members } = (this.#deps = deps);
+    this.#client = createRpcClient(deps, PROTOCOL);
+    this.#queue = queues.start({
+      name: "fact-deposits",
+      isDue: () => this.#kept.size > 0,
+      run: async () => {
+        const untilMs = clock.monotonic() - KEEP_MS;
+        await Promise.all([...this.#kept.keys()].map((nodeId) => this.adopt(nodeId, untilMs)));
+        if (this.#kept.size > 0) this.#queue.addAfter(KEEP_MS / 4);
+      },
+    });
+    serveRpc(transport, PROTOCOL, {
+      keep: ({ facts }, peer) => {
+        this.#keep(members.findNode(peer) ?? peer, facts);
+        return {};
+      },
+    });
+  }
+
+  /** False if this node's facts must go to all members at once. */
+  get isPossible(): boolean {
+    return this.#listKeepers().length > 0;
+  }
+
+  /** @throws AppError peer_unreachable */
+  async send(facts: readonly Deposit[]): Promise<void> {
+    await Promise.all(this.#listKeepers().map((to) => this.#client.call(to, "keep", { facts })));
+  }
+
+  /** Calls the listener with the ids and names in each deposit. */
+  onDeposit(listener: (keys: readonly string[], nodeId: string) => void): void {
+    this.#listeners.add(listener);
+  }
+
+  /**
+   * Puts a node's deposits into the catalog, unless their batches have come.
+   * @param untilMs later deposits stay; monotonic
+   */
+  async adopt(nodeId: string, untilMs = Infinity): Promise<void> {
+    const kept = this.#kept.get(nodeId) ?? [];
+    const due = new Set(kept.filter(({ atMs }) => atMs <= untilMs));
+    if (due.size === 0) return;
+    const facts = [...due].flatMap((deposit) => deposit.facts);
+    await this.#deps.adopt(nodeId, "refs", facts);
+    const left = (this.#kept.get(nodeId) ?? []).filter((deposit) => !due.has(deposit));
+    if (left.length === 0) this.#kept.delete(nodeId);
+    else this.#kept.set(nodeId, left);
+  }
+
+  stop = (): Promise<void> => this.#queue.stop();
+
+  #keep(nodeId: string, facts: Deposit[]): void {
+    if (this.#kept.size === 0) this.#queue.addAfter(KEEP_MS);
+    this.#kept.getOrInsert(nodeId, []).push({ atMs: this.#deps.clock.monotonic(), facts });
+    for (const { keys } of facts) for (const listener of this.#listeners) listener(keys, nodeId);
+  }
+
+  #listKeepers(): string[] {
+    const { listArbiters, members } = this.#deps;
+    return listArbiters()
+      .filter((nodeId) => nodeId !== members.self)
+      .slice(0, KEEPERS);
+  }
+}
