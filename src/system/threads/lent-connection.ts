@@ -9,13 +9,13 @@ import { writevSync } from "node:fs";
 import { Socket } from "node:net";
 import { Writable } from "node:stream";
 import { getSystemErrorName } from "node:util";
+import { toChunk } from "../chunked-body.ts";
 import { trySystem } from "../system-calls.ts";
 import { freeBuffer } from "../free-buffer.ts";
 
 const F_DUPFD_CLOEXEC = 1_030;
 /** Node.js treats the descriptors of the standard streams differently. */
 const MIN_DESCRIPTOR = 3;
-const CRLF = Buffer.from("\r\n");
 
 export interface LentConnection {
   /** Open until the call that has got it ends. */
@@ -38,6 +38,12 @@ export const isDirect = <Source extends object, Options = void>(
 /** Returns a negative number on failure. */
 export const duplicate = (descriptor: number): number =>
   trySystem("fcntl", descriptor, F_DUPFD_CLOEXEC, MIN_DESCRIPTOR) ?? -1;
+
+export function duplicateOrThrow(descriptor: number): number {
+  const fd = duplicate(descriptor);
+  if (fd < 0) throw new Error(`a client's connection cannot be used: ${getSystemErrorName(fd)}`);
+  return fd;
+}
 
 /** Writes what the kernel takes at once. @returns the rest */
 function writeSome(descriptor: number, parts: readonly Buffer[]): Buffer[] {
@@ -72,12 +78,9 @@ export class BorrowedConnection extends Writable {
 
   override _writev(entries: readonly { chunk: Buffer }[], done: (error?: Error) => void): void {
     const chunks = entries.map(({ chunk }) => chunk);
-    const length = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     // An empty chunk would end the body.
-    if (length === 0) return done();
-    const parts = this.#connection.isChunked
-      ? [Buffer.from(`${length.toString(16)}\r\n`), ...chunks, CRLF]
-      : chunks;
+    if (chunks.every(({ length }) => length === 0)) return done();
+    const parts = this.#connection.isChunked ? toChunk(chunks) : chunks;
     Atomics.store(this.#writing, 0, 1);
     const onWritten = (error?: Error | null): void => {
       if (error) return done(error);
@@ -111,8 +114,7 @@ export class BorrowedConnection extends Writable {
   }
 
   #openSocket(): Socket {
-    const fd = duplicate(this.#connection.descriptor);
-    if (fd < 0) throw new Error(`a client's connection cannot be used: ${getSystemErrorName(fd)}`);
+    const fd = duplicateOrThrow(this.#connection.descriptor);
     return new Socket({ fd, readable: false }).on("error", (error) => this.destroy(error));
   }
 }

@@ -48,7 +48,7 @@ const folder = route(
     await links.awaitFolders(folders.filter((folder) => isBelow(path, folder.path)));
     const inner = listInnerPaths(sandbox, options, path);
     const mount = { ...wanted, checks_permissions: options?.container !== undefined };
-    const response = relayFolder(c, (onRequest) => links.attachFolder(mount, inner, onRequest));
+    const response = relayFolder(c, links, mount, inner);
     // The next command reports a failure, and a later connection of any folder tries again.
     links.completeMounts(folders, { awaitsReady: false }).catch(() => undefined);
     return response;

@@ -47,6 +47,11 @@ export interface NetworkLink extends Pick<GuestMessages, "closed" | "close"> {
 /** With `subpath`, the path shows only that folder or file of what is served. */
 export type MountedFolder = GuestFolder & { readonly subpath?: string | undefined };
 
+type AttachedFolder = MountedFolder & {
+  readonly is_volume?: boolean;
+  readonly checks_permissions?: boolean;
+};
+
 /** A message is only valid during the call of its listener. */
 type OnMessage = (message: Uint8Array) => void;
 
@@ -60,10 +65,18 @@ export interface GuestLinks {
    * @param inner paths below it that keep their present content
    */
   attachFolder(
-    folder: MountedFolder & { readonly is_volume?: boolean; readonly checks_permissions?: boolean },
+    folder: AttachedFolder,
     inner: readonly string[],
     onRequest: OnMessage,
   ): GuestMessages;
+  /**
+   * Only of a guest in another thread. The result attaches the folder there, and carries its messages in
+   * the chunked bodies of an HTTP connection. It rejects if the response cannot be ended properly.
+   */
+  prepareRelay?(
+    folder: AttachedFolder,
+    inner: readonly string[],
+  ): (descriptor: number, signal: AbortSignal) => Promise<void>;
   /** @throws AppError sandbox_unavailable if no client comes in time or the guest ends; file_failed */
   awaitFolders(folders: readonly MountedFolder[]): Promise<void>;
   /**

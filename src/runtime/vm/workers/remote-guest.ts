@@ -138,6 +138,10 @@ function createRemoteLinks(guest: Remote<ServedGuest>, protocol: number): GuestL
         },
       };
     },
+    prepareRelay(folder, inner) {
+      assertAgentCan({ protocol }, "link", "a client's folders");
+      return (descriptor, signal) => guest.links.relayFolder(descriptor, folder, inner, signal);
+    },
     awaitFolders: (folders) => guest.client.links.awaitFolders(folders),
     completeMounts: (folders, options) => guest.client.links.completeMounts(folders, options),
   };

@@ -1,6 +1,8 @@
 /** Serves the links of a guest's mounted folders to the main thread, which chooses their ids. */
 import type { Clock, GuestLinks, GuestMessages } from "../../../domain/index.ts";
+import type { AttachFolder } from "../../../system/message-relay.ts";
 import type { Remote } from "../../../system/threads/remote.ts";
+import { relayOnConnection } from "./lent-folder.ts";
 import { MessageCounters } from "./message-counters.ts";
 
 /** A guest can send faster than the main thread reads. Beyond this it loses its link. */
@@ -50,6 +52,16 @@ export class ServedLinks {
       served.timer?.cancel();
       this.#served.delete(id);
     });
+  }
+
+  relayFolder(
+    descriptor: number,
+    folder: FolderRequest[0],
+    inner: FolderRequest[1],
+    signal: AbortSignal,
+  ): Promise<void> {
+    const attach: AttachFolder = (onRequest) => this.#links.attachFolder(folder, inner, onRequest);
+    return relayOnConnection(descriptor, attach, signal);
   }
 
   send(id: number, message: Uint8Array): void {
