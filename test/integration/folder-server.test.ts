@@ -19,6 +19,7 @@ import { describe, expect, it, onTestFinished } from "vitest";
 import { listReadOnlySources } from "../../src/client/folders/find-parts.ts";
 import { FolderServer } from "../../src/client/folders/folder-server.ts";
 import { FolderState } from "../../src/client/folders/folder-state.ts";
+import { FUSE_SESSION } from "../../src/domain/index.ts";
 import {
   createFields,
   fuseRequest,
@@ -90,6 +91,24 @@ it.each(["..", "../secret", "/etc", "sub/../..", ".", ""])("refuses the name %j"
     await send("create", 1n, ...createFields(name)),
     await send("rename", 1n, 1n, "sub", name),
   ]).toEqual(["EINVAL", "EINVAL", "EINVAL"]);
+});
+
+it("shows the host's inode numbers only to an agent that asks, and keeps the nodes' ids", async () => {
+  const { at } = serve();
+  const server = new FolderServer({ source: at("sub") });
+  onTestFinished(() => server.close());
+  const lookUp = async (flags: number) => {
+    const request = fuseRequest("lookup", 1n, "secret");
+    request.writeUInt16LE(flags, FUSE_SESSION.flagsAt);
+    const entry = (await server.respond(request))!;
+    return { id: entry.readBigUInt64LE(16), inode: entry.readBigUInt64LE(56) };
+  };
+  const { id, inode } = await lookUp(0);
+  const { ino } = statSync(at("sub/secret"), { bigint: true });
+  expect(inode).toBe(id);
+  expect(await lookUp(FUSE_SESSION.flags.takesHostInodes)).toEqual({ id, inode: ino });
+  const opened = (await server.respond(fuseRequest("open", id, 2)))!;
+  expect(opened.readUInt32LE(28)).toBe(Number(BigInt.asUintN(32, ino)));
 });
 
 it("follows no link, and opens no pipe", async () => {

@@ -7,16 +7,13 @@
 #include <string.h>
 #include <unistd.h>
 
-/* A file's time of change is no more exact than a tick of the host's clock. */
-enum { SUMMARY_MS = 1000, TICK_MS = 10 };
-enum { SET_MODE = 1, SET_UID = 2, SET_GID = 4, SET_ID_BITS = 06000 };
-struct attribute_change { uint32_t what, sizes_and_times[16], mode, unused, uid, gid; };
+enum { SUMMARY_MS = 1000 };
 struct release { uint64_t handle; uint32_t open_flags, unlocks; };
 
 int take_summary(struct folder_cache *cache, const uint8_t *notice, size_t bytes) {
   struct fuse_response head;
   memcpy(&head, notice, sizeof head);
-  cache->summary.node = cache->changed.node = 0;
+  cache->summary.node = 0;
   if (head.error != NOTICE_SUMMARY) return 0;
   size_t length = bytes - sizeof head, fixed = sizeof cache->summary - sizeof cache->summary.names;
   if (length <= fixed || length > sizeof cache->summary) return 1;
@@ -42,23 +39,6 @@ static int respond(int device, const struct fuse_request *request, const void *b
   return 1;
 }
 
-void note_attributes(struct folder_cache *cache, const struct fuse_request *request, const uint8_t *response, size_t bytes) {
-  size_t head = sizeof(struct fuse_response);
-  if (!cache->summary.node || request->opcode != FUSE_SETATTR || bytes != head + sizeof cache->changed.attributes) return;
-  memcpy(&cache->changed.attributes, response + head, bytes - head);
-  cache->changed.node = request->node;
-  cache->changed.at = now_ms();
-}
-
-/* tar and cp set an owner and a mode even if the file has them. */
-static int changes_nothing(const struct folder_cache *cache, const struct fuse_request *request) {
-  const struct attribute_change *wanted = (const void *)(request + 1);
-  const struct fuse_attributes *now = &cache->changed.attributes;
-  if (request->opcode != FUSE_SETATTR || request->node != cache->changed.node || now->mode & SET_ID_BITS) return 0;
-  uint32_t same = (wanted->mode == now->mode) * SET_MODE | (wanted->uid == now->uid) * SET_UID | (wanted->gid == now->gid) * SET_GID;
-  return !(wanted->what & ~same) && now_ms() - cache->changed.at <= TICK_MS;
-}
-
 int may_wait(const struct folder_cache *cache, const struct fuse_request *request) {
   const struct release *release = (const void *)(request + 1);
   if (!cache->summary.node || request->opcode != FUSE_RELEASE) return 0;
@@ -68,10 +48,6 @@ int may_wait(const struct folder_cache *cache, const struct fuse_request *reques
 int respond_from_cache(struct folder_cache *cache, int device, const struct fuse_request *request) {
   const void *body = request + 1;
   uint32_t opcode = request->opcode;
-  if (changes_nothing(cache, request)) {
-    return respond(device, request, &cache->changed.attributes, sizeof cache->changed.attributes);
-  }
-  cache->changed.node = 0;
   /* The kernel only asks if it checks no permissions. The client then only refuses execution. */
   if (opcode == FUSE_ACCESS && !(*(const uint32_t *)body & X_OK)) return respond(device, request, "", 0);
   /* These also change a second folder. */
@@ -81,7 +57,7 @@ int respond_from_cache(struct folder_cache *cache, int device, const struct fuse
     cache->summary.node = 0;
     return 0;
   }
-  const struct fuse_attributes *attributes = &cache->summary.attributes;
+  const struct fuse_attribute_response *attributes = &cache->summary.attributes;
   if (opcode == FUSE_GETATTR) return respond(device, request, attributes, sizeof *attributes);
   struct fuse_entry missing = {.name_seconds = attributes->seconds};
   return !may_exist(cache, body) && respond(device, request, &missing, sizeof missing);

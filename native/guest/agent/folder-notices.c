@@ -2,12 +2,13 @@
 #define _GNU_SOURCE
 #include "../mounts.h"
 #include "file-users.h"
+#include "folder-listers.h"
 #include "folder-notices.h"
 #include "fuse.h"
 #include <stdlib.h>
 #include <sys/syscall.h>
 
-enum { FSPICK = 433, RECONFIGURE = 7, INODE_NOTICE = 2 };
+enum { FSPICK = 433, RECONFIGURE = 7 };
 
 /* The kernel trusts no cached entry for the name of a new link. A folder gets no link, so nothing
  * is created. */
@@ -24,8 +25,8 @@ static void refresh_file(int links, const char *name, int device, const char *fo
   int mount_id, top = strlen(folder), length = readlinkat(links, name, path, sizeof path - 1);
   if (length <= top || memcmp(path, folder, top) || path[top] != '/') return;
   if (!syscall(SYS_name_to_handle_at, links, name, &handle, &mount_id, AT_SYMLINK_FOLLOW)) {
-    struct { struct fuse_response head; int64_t node, offset, bytes; } notice = {
-      {sizeof notice, INODE_NOTICE, 0}, (uint64_t)handle.high << 32 | handle.low, -1, 0,
+    struct inode_notice notice = {
+      {sizeof notice, NOTICE_INODE, 0}, (uint64_t)handle.high << 32 | handle.low, -1, 0,
     };
     (void)!write(device, &notice, sizeof notice);
   }
@@ -67,6 +68,7 @@ void pass_notices(int from, int device, int proc, const char *path) {
     notice.bytes[notice.head.bytes] = 0;
     if (notice.head.error == NOTICE_LOOK_UP) look_up(path, notice.bytes + head);
     else if (notice.head.error == NOTICE_DROP_CACHES) drop_caches(path), refresh_used_files(proc, device, path);
+    else if (notice.head.error == NOTICE_LIST) list_soon(device, path, notice.bytes + head, notice.head.bytes - head);
     else (void)!write(device, &notice, notice.head.bytes);
   }
 }

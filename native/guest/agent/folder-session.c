@@ -5,6 +5,7 @@
 #include "folder-session.h"
 #include "link.h"
 #include "log.h"
+#include "new-files.h"
 #include "payload.h"
 #include "protocol.h"
 #include "split-appends.h"
@@ -17,7 +18,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
-enum { FIRST_RETRY_MS = 10, MAX_RETRY_MS = 200, ROOT_NODE = 1, INODE_NOTICE = 2, OPENED_BYTES = 16 };
+enum { FIRST_RETRY_MS = 10, MAX_RETRY_MS = 200, ROOT_NODE = 1 };
 /* Programs map a file soon after they open it. Later requests are probed only now and then. */
 enum { EARLY_PROBES = 8, PROBE_INTERVAL_MS = 1000 };
 
@@ -29,6 +30,8 @@ struct use {
   uint64_t node, handle;
   uint64_t id;                  /* a lock's owner, or else the handle */
   int kind, is_lost, probes;
+  int error;                    /* of a deferred change */
+  uint32_t inode;               /* 0 if that is the node's low half */
   uint64_t connection;          /* `opening_unique` when the server has last accepted the handle */
   long probed_at;
 };
@@ -40,8 +43,6 @@ struct waiter {
   long due;
   int retry_ms, is_interrupted;
 };
-
-struct inode_notice { struct fuse_response head; int64_t node, offset, bytes; };
 
 static const void *body_of(const struct fuse_request *request) { return request + 1; }
 /* The handle, in requests that have one. */
@@ -172,32 +173,41 @@ static struct use *find_flushed(struct folder_session *session, const struct fus
   return find_use(session, RANGE_LOCK, request->node, ((const struct flush_request *)body_of(request))->owner);
 }
 
-/* As after a failed write-back, a handle reports the loss once. */
+/* As after a failed write-back, a handle reports the loss once. The error of a deferred change stays,
+ * because a child process may close its copy of the descriptor first. */
 static int take_write_error(struct folder_session *session, const struct fuse_request *request) {
   struct use *one = find_use(session, UNSYNCED, request->node, first_field(request));
+  if (one && one->error) return one->error;
   return one && one->is_lost ? (remove_use(session, one), EIO) : 0;
+}
+
+int accepts_changes(const struct folder_session *session) {
+  return session->state == SESSION_OPEN && !has_claims(session, 0, 1);
 }
 
 /* Only a handle that the present server has opened or written is known to be usable. */
 int expects_success(struct folder_session *session, const struct fuse_request *request) {
-  if (request->opcode != FUSE_WRITE || session->state != SESSION_OPEN || has_claims(session, 0, 1)) return 0;
+  if (request->opcode != FUSE_WRITE || !accepts_changes(session)) return 0;
   struct use *one = find_use(session, UNSYNCED, request->node, first_field(request));
   if (!one) one = find_use(session, MAY_MAP | MAPPING, request->node, first_field(request));
   return one && !one->is_lost && one->connection == session->opening_unique;
 }
 
+int is_answered(const struct fuse_request *request) { return count_accepted(request) || is_deferred(request); }
+
 /* Sees each request that has failed. */
-static void note_unwritten(struct folder_session *session, const struct fuse_request *request) {
-  if (request->opcode != FUSE_WRITE) return;
-  /* The kernel would keep the mapped pages, and show readers what the file lacks. */
-  if (((const uint32_t *)body_of(request))[5] & WRITE_FROM_MAPPING) {
-    struct inode_notice notice = {{sizeof notice, INODE_NOTICE, 0}, request->node, 0, 0};
+static void note_unwritten(struct folder_session *session, const struct fuse_request *request, int error) {
+  if (request->opcode != FUSE_WRITE && !is_deferred(request)) return;
+  /* The kernel would keep the pages, and show readers what the file lacks. */
+  if (is_deferred(request) || ((const uint32_t *)body_of(request))[5] & WRITE_FROM_MAPPING) {
+    struct inode_notice notice = {{sizeof notice, NOTICE_INODE, 0}, request->node, 0, 0};
     (void)!write(session->notices, &notice, sizeof notice);
   }
-  /* The program has had no error for the first part of an append, so its handle reports the loss. */
-  if (!count_accepted(request)) return;
-  struct use *one = add_use(session, UNSYNCED, request->node, first_field(request), first_field(request));
+  /* The program has had no error, so its handle reports the loss. */
+  if (!is_answered(request)) return;
+  struct use *one = add_use(session, UNSYNCED, request->node, find_handle(request), find_handle(request));
   if (one) one->is_lost = 1;
+  if (one && is_deferred(request) && !one->error) one->error = error;
 }
 
 /* Sees each new request. Returns whether the server is not needed for it. */
@@ -227,7 +237,7 @@ static int is_mapped(struct folder_session *session, const struct fuse_request *
   if (request->opcode == FUSE_WRITE) return ((const uint32_t *)body_of(request))[5] & WRITE_FROM_MAPPING;
   if (one->probes < EARLY_PROBES) one->probes++;
   else if (now_ms() - one->probed_at < PROBE_INTERVAL_MS) return 0;
-  struct file_id file = {session->mount_device, request->node == ROOT_NODE ? 0 : request->node};
+  struct file_id file = {session->mount_device, request->node == ROOT_NODE ? 0 : one->inode ? one->inode : request->node};
   int found = probe_mapping(request->pid, file);
   one->probed_at = now_ms();
   /* The kernel repeats a read that the server refuses. */
@@ -241,7 +251,8 @@ static int is_unlock(const struct fuse_request *request) {
 
 static int find_refusal(struct folder_session *session, const struct fuse_request *request) {
   uint32_t opcode = request->opcode;
-  if ((opcode == FUSE_WRITE || opcode == FUSE_FSYNC) && take_write_error(session, request)) return EIO;
+  int error = opcode == FUSE_WRITE || opcode == FUSE_FSYNC ? take_write_error(session, request) : 0;
+  if (error) return error;
   /* A lock may protect any file, such as a database's journal. */
   if (is_change(opcode)) {
     return has_claims(session, 0, 1) || (request->is_repeated && request->unique <= session->uncertain_until) ? EIO : 0;
@@ -261,7 +272,7 @@ int ends_claims(const struct folder_session *session, const struct fuse_request 
 int prepare_request(struct folder_session *session, struct fuse_request *request, int pending) {
   int error = find_refusal(session, request), opcode = request->opcode;
   if (error) {
-    note_unwritten(session, request);
+    note_unwritten(session, request, error);
     return remove_waiter(session, request->unique), respond(session, request->unique, error);
   }
   if (!needs_response(opcode) || session->has_old_server) return 0;
@@ -269,7 +280,7 @@ int prepare_request(struct folder_session *session, struct fuse_request *request
   if ((locks || opcode == FUSE_READ || opcode == FUSE_WRITE) && is_mapped(session, request)) flags = IS_MAPPED;
   if (flags || locks || has_claims(session, 0, 0)) flags |= HOLDS_LOCKS;
   if (ends_claims(session, request)) flags |= ENDS_CLAIMS;
-  request->extensions = flags | pending;
+  request->extensions = flags | pending | (session->is_volume ? 0 : TAKES_HOST_INODES);
   if (opcode == FUSE_LOOKUP && session->is_volume) add_known_node(session, request);
   if (request->unique > session->known.last_unique) session->known.last_unique = request->unique;
   return 0;
@@ -291,7 +302,7 @@ static int note_close(struct folder_session *session, const struct fuse_request 
  * The pages of a mapped file are the newest. */
 static int grant_lock(struct folder_session *session, const struct fuse_request *request) {
   struct { struct inode_notice notice; struct fuse_response grant; } both = {
-    {{sizeof both.notice, INODE_NOTICE, 0}, request->node, request->extensions & IS_MAPPED ? -1 : 0, 0},
+    {{sizeof both.notice, NOTICE_INODE, 0}, request->node, request->extensions & IS_MAPPED ? -1 : 0, 0},
     {sizeof both.grant, 0, request->unique},
   };
   return write(session->notices, &both, sizeof both) < 0 ? errno == EAGAIN ? EAGAIN : ENOLCK : 0;
@@ -325,11 +336,12 @@ static int finish_lock(struct folder_session *session, const struct fuse_request
 }
 
 static void note_open(struct folder_session *session, const struct fuse_request *request, struct reader body) {
-  if ((first_field(request) & 3) != O_RDWR || body.end - body.at < OPENED_BYTES) return;
+  struct fuse_opened opened;
+  if ((first_field(request) & 3) != O_RDWR || (size_t)(body.end - body.at) < sizeof opened) return;
+  memcpy(&opened, body.end - sizeof opened, sizeof opened);
   uint64_t node = request->opcode == FUSE_OPEN ? request->node : read_u64(&body);
-  body.at = body.end - OPENED_BYTES;
-  uint64_t handle = read_u64(&body);
-  if (!(read_u32(&body) & OPEN_UNCACHED)) add_use(session, MAY_MAP, node, handle, handle);
+  struct use *one = opened.flags & OPEN_UNCACHED ? 0 : add_use(session, MAY_MAP, node, opened.handle, opened.handle);
+  if (one && !session->is_volume) one->inode = opened.inode;
 }
 
 /* Sees each response. Returns whether the kernel is not to get it as it is. */
@@ -351,12 +363,17 @@ int intercept_response(struct folder_session *session, const struct fuse_request
   case FUSE_WRITE:
     if (!error) add_use(session, UNSYNCED, request->node, first_field(request), first_field(request));
     if (count_accepted(request) ? !finish_append(session->device, request, bytes, count) : error) {
-      note_unwritten(session, request);
+      note_unwritten(session, request, error ? error : EIO);
     }
     return !!count_accepted(request);
-  case FUSE_FSYNC:
-    if (take_write_error(session, request)) return respond(session, request->unique, EIO);
+  case FUSE_SETATTR:
+    if (error) note_unwritten(session, request, error);
+    return is_deferred(request);
+  case FUSE_FSYNC: {
+    int earlier = take_write_error(session, request);
+    if (earlier) return respond(session, request->unique, earlier);
     if (!error) remove_use(session, find_use(session, UNSYNCED, request->node, first_field(request)));
+  }
   }
   return 0;
 }
@@ -366,7 +383,7 @@ int intercept_response(struct folder_session *session, const struct fuse_request
 void note_failure(struct folder_session *session, const struct fuse_request *request) {
   int may_have_locked = request->is_repeated && (is_lock_request(request->opcode) || request->extensions & IS_MAPPED);
   remove_waiter(session, request->unique);
-  note_unwritten(session, request);
+  note_unwritten(session, request, EIO);
   if (!note_close(session, request) && !may_have_locked && !is_unlock(request)) return;
   /* A second request for a session would only wait behind the first. */
   if (session->known.locks_id) session->state = SESSION_CLOSED;

@@ -28,6 +28,9 @@ struct folder_session {
 int request_session(struct folder_session *, uint32_t stream_id, int has_requests);
 int take_session(struct folder_session *, const uint8_t *response, size_t bytes);
 int respond_locally(struct folder_session *, struct fuse_request *);
+int accepts_changes(const struct folder_session *);
+/* Reports whether the kernel has had a response to the change, or to its first part. */
+int is_answered(const struct fuse_request *);
 int expects_success(struct folder_session *, const struct fuse_request *);
 int ends_claims(const struct folder_session *, const struct fuse_request *);
 int prepare_request(struct folder_session *, struct fuse_request *, int pending);

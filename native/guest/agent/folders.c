@@ -8,6 +8,7 @@
 #include "folder-session.h"
 #include "folders.h"
 #include "link.h"
+#include "new-files.h"
 #include "payload.h"
 #include "pipe-relays.h"
 #include "protocol.h"
@@ -36,9 +37,10 @@ static struct folder {
   int device, notices, helper;
   uint32_t stream_id, flags;
   struct folder_cache cache;
+  struct new_files new_files;
   struct fuse_request *requests[MAX_REQUESTS];
   int count, sent;              /* the first `sent` have gone to the present stream */
-  long silent_since;
+  long silent_since, unsent_since;
   int is_lost;                  /* requests fail at once */
   struct folder_session session;
 } folders[MAX_FOLDERS];
@@ -166,7 +168,7 @@ void take_response(uint32_t id, const uint8_t *bytes, size_t count) {
   if (!response.unique && !take_summary(&folder->cache, bytes, count)) (void)!write(folder->notices, bytes, count);
   for (int at = 0; at < folder->count; at++) {
     if (folder->requests[at]->unique != response.unique) continue;
-    note_attributes(&folder->cache, folder->requests[at], bytes, count);
+    note_new_file(&folder->new_files, folder->requests[at], bytes, count);
     if (!intercept_response(&folder->session, folder->requests[at], bytes, count)) (void)!write(folder->device, bytes, count);
     drop_request(folder, at);
     return;
@@ -175,6 +177,7 @@ void take_response(uint32_t id, const uint8_t *bytes, size_t count) {
 
 static void add_request(struct folder *folder, struct fuse_request *request) {
   if (!folder->count) folder->silent_since = now_ms();
+  if (folder->sent == folder->count) folder->unsent_since = now_ms();
   folder->requests[folder->count++] = request;
 }
 
@@ -187,11 +190,21 @@ static int continue_append(struct folder *folder, const struct fuse_request *req
 }
 
 /* A file is closed only after the server has what the kernel takes for written. */
-static int must_follow_append(const struct folder *folder, const struct fuse_request *request) {
+static int must_follow_changes(const struct folder *folder, const struct fuse_request *request) {
   for (int at = 0; request->opcode == FUSE_FLUSH && at < folder->count; at++) {
-    if (folder->requests[at]->node == request->node && count_accepted(folder->requests[at])) return 1;
+    if (folder->requests[at]->node == request->node && is_answered(folder->requests[at])) return 1;
   }
   return 0;
+}
+
+/* Returns whether the request was added. */
+static int take_request(struct folder *folder, struct fuse_request *request) {
+  int is_served = !folder->is_lost && is_attached(folder) && accepts_changes(&folder->session);
+  if (respond_early(&folder->new_files, folder->device, request, is_served)) {
+    if (folder->sent < folder->count && merge_changes(folder->requests[folder->count - 1], request)) return 0;
+  } else if (!must_follow_changes(folder, request) && respond_locally(&folder->session, request)) return 0;
+  else if (is_served && expects_success(&folder->session, request)) accept_first_part(folder->device, request);
+  return add_request(folder, request), 1;
 }
 
 static void read_requests(struct folder *folder) {
@@ -201,13 +214,8 @@ static void read_requests(struct folder *folder) {
     if (bytes < 0 && errno == ENODEV) close_folder(folder);
     if (bytes <= 0) return;
     if (respond_from_cache(&folder->cache, folder->device, &next.head) || continue_append(folder, &next.head)) continue;
-    if (!must_follow_append(folder, &next.head) && respond_locally(&folder->session, &next.head)) continue;
     struct fuse_request *copy = malloc(bytes);
-    if (!copy) continue;
-    add_request(folder, memcpy(copy, &next, bytes));
-    if (!folder->is_lost && expects_success(&folder->session, copy) && is_attached(folder)) {
-      accept_first_part(folder->device, copy);
-    }
+    if (copy && !take_request(folder, memcpy(copy, &next, bytes))) free(copy);
   }
 }
 
@@ -219,9 +227,14 @@ static int needs_session(const struct folder *folder) {
 }
 
 static int is_held(const struct folder *folder) {
-  if (folder->sent < folder->count && awaits_second_part(folder->requests[folder->sent])) return 1;
-  return folder->count == 1 && !folder->sent && may_wait(&folder->cache, folder->requests[0]) &&
-         !ends_claims(&folder->session, folder->requests[0]) && now_ms() - folder->silent_since < HOLD_MS;
+  if (folder->sent == folder->count) return 0;
+  if (awaits_second_part(folder->requests[folder->sent])) return 1;
+  /* What no program waits for travels with the next request. */
+  for (int at = folder->sent; at < folder->count; at++) {
+    const struct fuse_request *request = folder->requests[at];
+    if (!is_deferred(request) && (!may_wait(&folder->cache, request) || ends_claims(&folder->session, request))) return 0;
+  }
+  return folder->count < MAX_REQUESTS && now_ms() - folder->unsent_since < HOLD_MS;
 }
 
 static int can_send(const struct folder *folder) {

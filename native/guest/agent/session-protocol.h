@@ -7,6 +7,8 @@
 
 enum { FUSE_FLUSH = 25, FUSE_GETLK = 31, FUSE_SETLK, FUSE_SETLKW, FUSE_DESTROY = 38, FUSE_FALLOCATE = 43 };
 enum { OPEN_UNCACHED = 1, WRITE_FROM_MAPPING = 1 };
+/* In the response to CREATE, a client lets the agent defer changes (new-files.c). The kernel ignores it. */
+enum { OPEN_DEFERS = 1 << 30 };
 
 /* The first request on each connection. Servers of release 0.3.0 respond with ENOSYS. */
 enum { OPEN_SESSION = 4000 };
@@ -27,6 +29,9 @@ enum { CHECK_OPEN = 4001 };
 /* In a request's `extensions`. */
 enum {
   PENDING_MASK = 0x3ff,         /* how many requests lack their response */
+  /* A client may show inode numbers that differ from the nodes. The response to OPEN and CREATE then has
+   * the number's low half, by which the agent finds the file's mappings. */
+  TAKES_HOST_INODES = 0x800,
   HOLDS_LOCKS = 0x1000,         /* the mount has locks or mappings */
   IS_MAPPED = 0x2000,           /* the request's handle is mapped for writing */
   ENDS_CLAIMS = 0x4000,         /* the released handle has locks, or the right to map */

@@ -13,17 +13,6 @@ enum { PAGE_BYTES = 4096, WRITE_UNCACHED = 2 };
 /* An append may also have ended with its page. Other threads' requests then wait for this long. */
 enum { SECOND_PART_MS = 250 };
 
-struct write_request {
-  struct fuse_request head;
-  uint64_t handle, offset;
-  uint32_t bytes, kind;
-  uint64_t waits_until;         /* a lock's owner for the kernel, which cached writes lack */
-  uint32_t open_flags;
-  uint32_t accepted;            /* padding for the kernel and the server */
-  uint8_t data[];
-};
-struct write_response { struct fuse_response head; uint32_t bytes, unused; };
-
 static int is_cached_append(const struct write_request *request) {
   if (request->head.opcode != FUSE_WRITE) return 0;
   return request->open_flags & O_APPEND && !(request->kind & (WRITE_FROM_MAPPING | WRITE_UNCACHED));

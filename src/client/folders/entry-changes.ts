@@ -1,5 +1,6 @@
 /** Creates, moves and removes the names in a served folder. */
 import {
+  type BigIntStats,
   closeSync,
   constants,
   fstatSync,
@@ -8,11 +9,13 @@ import {
   openSync,
   renameSync,
   rmdirSync,
+  statfsSync,
   symlinkSync,
   unlinkSync,
 } from "node:fs";
 import { hasSystemCalls } from "../../system/system-calls.ts";
 import type { NoteState } from "./change-journal.ts";
+import type { FileAttributes } from "./file-attributes.ts";
 import { type FileOwners, SET_GROUP_ID, SET_ID_BITS } from "./file-owners.ts";
 import type { FolderEntries } from "./folder-entries.ts";
 import {
@@ -25,14 +28,30 @@ import {
 } from "./folder-tree.ts";
 import { type FuseRequest, errnoError, hasCode, pack } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
-import { type OpenFiles, toOpenFlags } from "./open-files.ts";
+import { type Descriptor, type OpenFiles, toOpenFlags } from "./open-files.ts";
 import type { Entry, ProtectedParts } from "./protected-parts.ts";
 import { AT_FDCWD, callSystem } from "./system-calls.ts";
 
-const { O_CREAT, O_EXCL, S_IFMT, S_IFIFO, S_IFREG, S_IFSOCK } = constants;
+const { O_CREAT, O_EXCL, O_WRONLY, S_IFMT, S_IFIFO, S_IFREG, S_IFSOCK } = constants;
 const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY;
 const AT_SYMLINK_FOLLOW = 0x400;
 const RENAME = { noReplace: 1, exchange: 2 };
+
+/** ext4, XFS, Btrfs, tmpfs, overlayfs, ZFS and F2FS, which are local, and take any mode and time. */
+const RELIABLE_TYPES = [
+  0xef53, 0x58465342, 0x9123683e, 0x1021994, 0x794c7630, 0x2fc12fc1, 0xf2f52010,
+];
+const MIN_FREE_BYTES = 64 * 1_048_576;
+
+/** Some programs do not check `close`, so where errors are likely, each change waits for its own. */
+function expectsNoErrors(fd: number): boolean {
+  try {
+    const { type, bavail, bsize } = statfsSync(toPath(fd));
+    return RELIABLE_TYPES.includes(type) && bavail * bsize >= MIN_FREE_BYTES;
+  } catch {
+    return false;
+  }
+}
 
 const toFileMode = (mode: number): number => mode & 0o7777 & ~SET_ID_BITS;
 
@@ -43,6 +62,7 @@ interface EntryChangesDeps {
   readonly owners: FileOwners;
   readonly files: OpenFiles;
   readonly entries: FolderEntries;
+  readonly attributes: FileAttributes;
 }
 
 export class EntryChanges {
@@ -53,29 +73,37 @@ export class EntryChanges {
   }
 
   createFile(folder: FileNode, request: FuseRequest, note: NoteState): Buffer[] {
-    const { parts, files, entries } = this.#deps;
+    const { parts, files, entries, attributes } = this.#deps;
     const [given, mode, name] = [request.u32(), toFileMode(request.u32()), request.skip(8).name()];
     const flags = toOpenFlags(given);
     let fd: number | undefined;
-    let node: FileNode, entry: Buffer;
     try {
       fd = this.#change(folder, name, note, (at, created) => {
         parts.assertCreatable(created);
         return openSync(toPath(at, name), flags | O_CREAT | O_EXCL, mode);
       });
-      node = this.#finish(folder, name, request, mode);
-      entry = entries.toEntry(folder, name, node);
     } catch (error) {
-      if (fd !== undefined) closeSync(fd);
       // The guest took the name for free. This error makes it look the name up again.
       throw hasCode(error, "EEXIST") && !(given & O_EXCL) ? errnoError("ESTALE") : error;
     }
-    if (parts.isProtected(node)) {
+    try {
+      const made = fd === undefined ? undefined : { fd, stats: fstatSync(fd, { bigint: true }) };
+      const node = this.#finish(folder, name, request, mode, made);
+      const entry = entries.toEntry(
+        folder,
+        name,
+        node,
+        made && attributes.show(node, fstatSync(made.fd, { bigint: true }), made.fd),
+      );
       // The agent has created a mount point. This handle reaches no file.
+      if (parts.isProtected(node)) return [entry, pack(0n, 0, 0)];
+      if (made === undefined) return [entry, files.open(node, flags)];
+      const opened = files.add(node, made, flags, flags === O_WRONLY && expectsNoErrors(made.fd));
+      fd = undefined;
+      return [entry, opened];
+    } finally {
       if (fd !== undefined) closeSync(fd);
-      return [entry, pack(0n, 0, 0)];
     }
-    return [entry, fd === undefined ? files.open(node, flags) : files.add(node, fd, flags)];
   }
 
   createUnnamed(folder: FileNode, request: FuseRequest): Buffer[] {
@@ -83,15 +111,16 @@ export class EntryChanges {
     parts.assertWritable(folder);
     const [flags, mode] = [toOpenFlags(request.u32()), toFileMode(request.u32())];
     const fd = tree.useFolder(folder, (at) => openSync(toPath(at), flags | O_TMPFILE, mode));
-    let node: FileNode;
+    let node: FileNode, stats: BigIntStats;
     try {
-      node = tree.place(folder, "", fstatSync(fd, { bigint: true }));
+      stats = fstatSync(fd, { bigint: true });
+      node = tree.place(folder, "", stats);
       tree.remove(folder, "");
     } catch (error) {
       closeSync(fd);
       throw error;
     }
-    const handle = files.add(node, fd, flags);
+    const handle = files.add(node, { fd, stats }, flags);
     this.#setOwner(folder, node, request, mode);
     return [entries.toEntry(folder, "", node), handle];
   }
@@ -233,26 +262,37 @@ export class EntryChanges {
   #useWritable<T>(folder: FileNode, work: (fd: number) => T): T {
     return this.#deps.tree.useFolder(folder, (fd, stats) => {
       const result = this.#deps.owners.withAccess(stats, fd, () => work(fd));
-      // The guest's kernel knows that the folder has changed, and needs no notice.
-      folder.stamp = toStamp(fstatSync(fd, { bigint: true }));
+      this.#deps.tree.noteChange(folder, fd);
       return result;
     });
   }
 
-  #finish(folder: FileNode, name: string, request: FuseRequest, mode: number): FileNode {
-    const made = this.#deps.tree.tryStat(folder, name);
-    if (made === undefined) throw errnoError("ENOENT");
-    const node = this.#deps.mounts.place(folder, name, made);
-    this.#setOwner(folder, node, request, mode);
+  #finish(
+    folder: FileNode,
+    name: string,
+    request: FuseRequest,
+    mode: number,
+    made?: Descriptor,
+  ): FileNode {
+    const stats = made?.stats ?? this.#deps.tree.tryStat(folder, name);
+    if (stats === undefined) throw errnoError("ENOENT");
+    const node = this.#deps.mounts.place(folder, name, stats);
+    this.#setOwner(folder, node, request, mode, made);
     return node;
   }
 
   /** Gives a new file to the guest's user, as docker does, and undoes this process's umask. */
-  #setOwner(folder: FileNode, node: FileNode, { uid, gid }: FuseRequest, mode: number): void {
+  #setOwner(
+    folder: FileNode,
+    node: FileNode,
+    { uid, gid }: FuseRequest,
+    mode: number,
+    made?: Descriptor,
+  ): void {
     const { tree, files, owners } = this.#deps;
     const above = tree.use(folder, (fd, stats) => owners.read(stats, fd));
     const inherited = above.mode & SET_GROUP_ID;
-    files.use(node, (fd, stats) => {
+    const change = (fd: number, stats: BigIntStats): void => {
       const owner = owners.canGiveAway ? { uid, gid: inherited ? above.gid : gid } : undefined;
       const bits = node.isFolder ? mode | inherited : mode;
       const isOwned =
@@ -264,6 +304,8 @@ export class EntryChanges {
         // Some file systems have no modes or owners.
         if (hasCode(error, "ENOSPC", "EIO")) throw error;
       }
-    });
+    };
+    if (made === undefined) files.use(node, change);
+    else change(made.fd, made.stats);
   }
 }

@@ -64,7 +64,8 @@ export class FileAttributes {
     node.stamp = toStamp(stats);
     node.shownMtimeNs = stats.mtimeNs;
     if (stats.isFile() && stats.nlink !== 1n) node.mayLackEvents = true;
-    return packAttributes(this.#tree.toShownInode(node), this.#owners.read(stats, fd, name), stats);
+    node.shownInode = this.#tree.toShownInode(node, stats);
+    return packAttributes(node.shownInode, this.#owners.read(stats, fd, name), stats);
   }
 
   /** A pinned node has attributes even without a file. */

@@ -1,7 +1,8 @@
 /** Looks up and lists the names in a served folder. */
 import { createHash } from "node:crypto";
-import { readdirSync, readlinkSync } from "node:fs";
+import { type BigIntStats, readdirSync, readlinkSync } from "node:fs";
 import type { FileAttributes } from "./file-attributes.ts";
+import type { FolderScans } from "./folder-scans.ts";
 import { type FileNode, type FolderTree, statEntry, toPath } from "./folder-tree.ts";
 import { type FuseRequest, MAX_DATA_BYTES, pack } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
@@ -33,22 +34,33 @@ export class FolderEntries {
   readonly #tree: FolderTree;
   readonly #mounts: MountPoints;
   readonly #attributes: FileAttributes;
+  readonly #scans: FolderScans;
   /** Of the folders that the guest is reading. */
   readonly #listings = new WeakMap<FileNode, ReturnType<typeof listFolder>>();
 
-  constructor(tree: FolderTree, mounts: MountPoints, attributes: FileAttributes) {
+  constructor(
+    tree: FolderTree,
+    mounts: MountPoints,
+    attributes: FileAttributes,
+    scans: FolderScans,
+  ) {
     this.#tree = tree;
     this.#mounts = mounts;
     this.#attributes = attributes;
+    this.#scans = scans;
   }
 
   lookUp(folder: FileNode, name: string): Buffer {
     try {
-      // Without attributes, the guest remembers that the name does not exist.
-      return (
-        this.#use(folder, (fd) => this.#find(folder, name, fd)) ??
-        Buffer.concat([pack(0n, 0n, this.#tree.validSeconds(folder))], ENTRY_BYTES)
-      );
+      return this.#use(folder, (fd, stats) => {
+        const entry = this.#find(folder, name, fd);
+        // Without attributes, the guest remembers that the name does not exist.
+        if (entry === undefined)
+          return Buffer.concat([pack(0n, 0n, this.#tree.validSeconds(folder))], ENTRY_BYTES);
+        const isFolder = entry.readUInt32LE(MODE_AT) >> 12 === FOLDER_TYPE;
+        if (stats && !isFolder) this.#scans.noteLookup(folder, stats);
+        return entry;
+      });
     } catch (error) {
       const pinned = this.#mounts.findShown(folder, name);
       if (pinned === undefined) throw error;
@@ -83,11 +95,12 @@ export class FolderEntries {
         room -= bytes;
         text.write(name, "latin1");
         const type = isDot ? FOLDER_TYPE : entry.readUInt32LE(MODE_AT) >> 12;
-        const inode = isDot ? this.#tree.toShownInode(folder) : entry.readBigUInt64LE(INODE_AT);
+        const inode = isDot ? (folder.shownInode ?? folder.id) : entry.readBigUInt64LE(INODE_AT);
         parts.push(entry, pack(inode, BigInt(position), name.length, type), text);
       }
       if (parts.length > 0) this.#listings.set(folder, listing);
       else this.#listings.delete(folder);
+      if (parts.length === 0) this.#scans.noteListed(folder);
       return parts;
     });
   }
@@ -109,7 +122,7 @@ export class FolderEntries {
   }
 
   /** A pinned folder that the host has deleted has no descriptor, and holds only mount points. */
-  #use<T>(folder: FileNode, work: (fd?: number) => T): T {
+  #use<T>(folder: FileNode, work: (fd?: number, stats?: BigIntStats) => T): T {
     const isMissing = () => folder.isPinned === true && this.#tree.tryStat(folder) === undefined;
     if (isMissing()) this.#mounts.settle();
     return isMissing() ? work() : this.#tree.useFolder(folder, work);

@@ -27,6 +27,8 @@ const RETRY = { firstMs: 100, maxMs: 1_000 };
 const LAST_CHECK_MS = 3_000;
 const PROBE_AFTER_MS = 10_000;
 const BUFFER_BYTES = 1_048_576;
+const SMALL_BYTES = 4_096;
+const SLOW_OPCODES: readonly number[] = [OPCODE.fsync, OPCODE.fsyncdir];
 /** A node that has just restarted may not know a sandbox's node yet. */
 const MAX_MISSES = 3;
 /** Failed connections in a row. A pause or a restart causes fewer, and loses nothing. */
@@ -190,12 +192,15 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
     for await (const bytes of requests) {
       const batch = [...reader.read(bytes as Buffer)];
       const parts: Buffer[] = [];
-      for (const request of batch) {
+      for (const [at, request] of batch.entries()) {
         const response = await locks.respond(request);
         if (response !== undefined) parts.push(server.takeNotices(), response);
-        // No program waits for a release, so its response travels with the next.
+        // Each write wakes the daemon and the guest, so small responses travel together.
+        const next = batch[at + 1];
         const mayWait =
-          request !== batch.at(-1) && new FuseRequest(request).opcode === OPCODE.release;
+          next !== undefined &&
+          (response?.length ?? 0) < SMALL_BYTES &&
+          !SLOW_OPCODES.includes(new FuseRequest(next).opcode);
         if (parts.length > 0 && !mayWait && !responses.write(Buffer.concat(parts.splice(0))))
           await once(responses, "drain", { signal: lost.signal });
       }

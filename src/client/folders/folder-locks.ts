@@ -48,15 +48,14 @@ export class FolderLocks {
    */
   async respond(message: Uint8Array): Promise<Buffer | undefined> {
     const request = new FuseRequest(message);
-    const { opcode } = request;
+    const { opcode, flags } = request;
     const body = request.rest();
     if (opcode === FUSE_SESSION.openOpcode) return this.#openSession(request, body);
     if (this.#holder?.isConnected === false) throw new Error("the holder of the locks has ended");
-    const flags = new DataView(message.buffer, message.byteOffset).getUint16(
-      FUSE_SESSION.flagsAt,
-      true,
-    );
     if (LOCK_OPCODES.includes(opcode)) return this.#lock(request, body, flags);
+    // The agent also sends a close that only waits for the file's earlier changes.
+    if (opcode === FLUSH && !(flags & FUSE_SESSION.flags.holdsLocks))
+      return toResponse(request.unique, 0);
     // Without a session, the guest keeps its locks to itself.
     if (this.#holder === undefined) return this.#server.respond(message);
     if (opcode === FLUSH) return this.#send(request, body);

@@ -34,6 +34,7 @@ export class FolderServer {
   }
 
   takeNotices(): Buffer {
+    this.#session?.hostChanges.checkEvents();
     const all = Buffer.from([...this.#notices].join(""), "latin1");
     this.#notices.clear();
     return all;

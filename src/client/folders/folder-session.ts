@@ -1,11 +1,13 @@
 /** What a client knows about a served folder during one boot of its guest. */
 import { statfsSync } from "node:fs";
+import { FUSE_SESSION } from "../../domain/index.ts";
 import { ChangeJournal, type NoteState } from "./change-journal.ts";
 import { EntryChanges } from "./entry-changes.ts";
 import { FileAttributes } from "./file-attributes.ts";
 import { FileOwners } from "./file-owners.ts";
 import { findParts } from "./find-parts.ts";
 import { FolderEntries } from "./folder-entries.ts";
+import { FolderScans } from "./folder-scans.ts";
 import type { FolderState } from "./folder-state.ts";
 import { FolderSummaries } from "./folder-summaries.ts";
 import { type FileNode, FolderTree, toPath } from "./folder-tree.ts";
@@ -65,9 +67,13 @@ export class FolderSession {
     const owners = new FileOwners(checksPermissions ? state?.owners : undefined);
     const files = (this.files = new OpenFiles({ tree, parts, owners, notify, isReadOnly }));
     const attributes = new FileAttributes(tree, files, owners);
-    const entries = new FolderEntries(tree, mounts, attributes);
-    const names = new EntryChanges({ tree, mounts, parts, owners, files, entries });
+    const entries = new FolderEntries(tree, mounts, attributes, new FolderScans(notify));
+    const names = new EntryChanges({ tree, mounts, parts, owners, files, entries, attributes });
     const summaries = new FolderSummaries(tree, mounts, attributes);
+    const summarize = (node: FileNode): void => {
+      const summary = parts.isHidden(node) ? undefined : summaries.describe(node);
+      if (summary !== undefined) notify(summary);
+    };
     this.hostChanges = new HostChanges(tree, mounts, parts, notify);
     mounts.expect(covered.map((part) => part.names));
     this.#journal = new ChangeJournal(isReadOnly ? undefined : state?.journal);
@@ -118,12 +124,15 @@ export class FolderSession {
       [OPCODE.create]: (node, request, note) =>
         tree.hold(node, () => {
           const response = names.createFile(node, request, note);
-          const summary = parts.isHidden(node) ? undefined : summaries.describe(node);
-          if (summary !== undefined) notify(summary);
+          summarize(node);
           return response;
         }),
       [OPCODE.tmpfile]: (node, request) => names.createUnnamed(node, request),
-      [OPCODE.mkdir]: (...call) => names.createFolder(...call),
+      [OPCODE.mkdir]: (...call) => {
+        const entry = names.createFolder(...call);
+        summarize(tree.get(entry.readBigUInt64LE()));
+        return entry;
+      },
       [OPCODE.symlink]: (...call) => names.createLink(...call),
       [OPCODE.link]: (...call) => names.createHardLink(...call),
       [OPCODE.rename]: (...call) => names.rename(...call, false),
@@ -138,7 +147,8 @@ export class FolderSession {
   }
 
   async respond(message: Uint8Array, request: FuseRequest): Promise<Buffer> {
-    const { opcode, unique, nodeId, isRepeated } = request;
+    const { opcode, unique, nodeId, isRepeated, flags } = request;
+    this.tree.showsHostInodes ||= (flags & FUSE_SESSION.flags.takesHostInodes) !== 0;
     if (opcode === OPCODE.fsync || opcode === OPCODE.fsyncdir) {
       await this.files.sync(this.locate(nodeId), request.u64());
       return toResponse(unique, 0);
@@ -159,6 +169,7 @@ export class FolderSession {
   }
 
   close(): void {
+    this.hostChanges.close();
     this.files.release();
     this.tree.close();
     this.#journal.close();

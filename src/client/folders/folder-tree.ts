@@ -66,6 +66,7 @@ export interface FileNode extends Identity {
   /** The file was seen deleted or with several names, so a change may come with an unknown name. */
   mayLackEvents?: boolean;
   shownMtimeNs?: bigint;
+  shownInode?: bigint;
   children?: Map<string, FileNode>;
   /** Null if the folder cannot be watched. */
   watcher?: FSWatcher | null;
@@ -104,12 +105,14 @@ export class FolderTree {
   onName: (folder: FileNode, name: string) => void = () => undefined;
   /** Called for an id that the guest may have from this client's previous process. */
   onUnknown: () => void = () => undefined;
+  /** Earlier agents find a file's mappings only if its number and its id have the same low half. */
+  showsHostInodes = false;
   readonly #base: number;
   readonly #device: bigint;
   readonly #datesIds: boolean;
   readonly #nodes = new Map<bigint, FileNode>();
   #watched = 0;
-  #held: { readonly folder: FileNode; readonly fd: number } | undefined;
+  #held: { readonly folder: FileNode; readonly fd: number; stats: BigIntStats } | undefined;
 
   /**
    * @param source without links
@@ -184,7 +187,7 @@ export class FolderTree {
       return work(fd, stats);
     };
     const held = this.#held;
-    if (held?.folder === node) return check(held.fd);
+    if (held?.folder === node) return work(held.fd, held.stats);
     if (held !== undefined && held.folder === node.parent)
       return this.usePath([node.name], check, held.fd);
     return this.usePath(listNames(node), check);
@@ -192,14 +195,21 @@ export class FolderTree {
 
   /** Opens the folder's path once for work that uses the folder and its entries several times. */
   hold<T>(folder: FileNode, work: () => T): T {
-    return this.useFolder(folder, (fd) => {
-      this.#held = { folder, fd };
+    return this.useFolder(folder, (fd, stats) => {
+      this.#held = { folder, fd, stats };
       try {
         return work();
       } finally {
         this.#held = undefined;
       }
     });
+  }
+
+  /** Notes a change by the guest, whose kernel needs no notice of it. */
+  noteChange(folder: FileNode, fd: number): void {
+    const stats = fstatSync(fd, { bigint: true });
+    folder.stamp = toStamp(stats);
+    if (this.#held?.folder === folder) this.#held.stats = stats;
   }
 
   usePath<T>(names: readonly string[], work: (fd: number) => T, from = this.#base): T {
@@ -315,12 +325,18 @@ export class FolderTree {
     node.watcher = undefined;
   }
 
-  /** Programs of 32 bits need small numbers. Another file may have a pinned node's first inode. */
-  toShownInode = ({ id, inode }: FileNode): bigint =>
-    this.#datesIds && id & DATED.mark && id === inode ? id % (1n << DATED.inodeBits) : id;
+  /** The host's own number, which git's index records. Other file systems differ in the high bits. */
+  toShownInode(node: FileNode, stats: BigIntStats): bigint {
+    if (this.showsHostInodes && node !== this.root) return this.#toNumber(stats);
+    const { id, inode } = node;
+    // Programs of 32 bits need small numbers. Another file may have a pinned node's first inode.
+    return this.#datesIds && id & DATED.mark && id === inode ? id % (1n << DATED.inodeBits) : id;
+  }
+
+  #toNumber = ({ ino, dev }: BigIntStats): bigint => ino ^ ((dev ^ this.#device) << 40n);
 
   #toInode(stats: BigIntStats): bigint {
-    const inode = BigInt.asUintN(63, stats.ino ^ ((stats.dev ^ this.#device) << 40n)) + 2n;
+    const inode = BigInt.asUintN(63, this.#toNumber(stats)) + 2n;
     if (!this.#datesIds || inode >> DATED.inodeBits !== 0n) return inode;
     const digest = BigInt.asUintN(64, toBirth(stats)) % DATED.modulus;
     return DATED.mark | (digest << DATED.inodeBits) | inode;

@@ -35,7 +35,16 @@ export const REQUEST_BYTES = { min: 40, max: 65_536 };
 export const RESPONSE_HEAD_BYTES = 16;
 export const MAX_DATA_BYTES = 61_440;
 /** From 1000 on, they are for the agent. The kernel ignores those that reach it. */
-const NOTICE = { inode: 2, entry: 3, lookUp: 1_000, dropCaches: 1_001, summary: 1_002 };
+const NOTICE = {
+  inode: 2,
+  entry: 3,
+  lookUp: 1_000,
+  dropCaches: 1_001,
+  summary: 1_002,
+  list: 1_003,
+};
+/** The agent passes a notice through a pipe, in one piece. */
+export const MAX_NOTICE_PATH = 4_000;
 const NS_PER_S = 1_000_000_000n;
 
 export const errnoError = (code: keyof typeof constants.errno): Error =>
@@ -53,6 +62,8 @@ export class FuseRequest {
   readonly gid: number;
   /** The agent has sent it on an earlier connection. */
   readonly isRepeated: boolean;
+  /** See `FUSE_SESSION.flags`. */
+  readonly flags: number;
   readonly #bytes: Buffer;
   #at = 4;
 
@@ -63,7 +74,9 @@ export class FuseRequest {
     this.nodeId = this.u64();
     this.uid = this.u32();
     this.gid = this.u32();
-    this.isRepeated = this.skip(4).u32() >>> 16 !== 0;
+    const marks = this.skip(4).u32();
+    this.flags = marks & 0xffff;
+    this.isRepeated = marks >>> 16 !== 0;
   }
 
   skip(bytes: number): this {
@@ -191,6 +204,10 @@ export const entryNotice = (parent: bigint, name: string, onlyExpires: boolean):
 
 /** Makes the agent look a renamed folder up, for which the kernel moves its entry and its mounts. */
 export const lookUpNotice = (path: string): Buffer => toResponse(0n, NOTICE.lookUp, packText(path));
+
+/** Makes the agent list a folder. */
+export const listNotice = (id: bigint, path: string): Buffer =>
+  toResponse(0n, NOTICE.list, pack(id), packText(path));
 
 /** Makes the kernel forget all names and files that are not in use. */
 export const dropCachesNotice = (): Buffer => toResponse(0n, NOTICE.dropCaches);

@@ -2,18 +2,17 @@
 import type { BigIntStats } from "node:fs";
 import { MAX_SEARCHED, findMoved, readNames } from "./folder-search.ts";
 import { type FileNode, type FolderTree, listNames, statEntry, toStamp } from "./folder-tree.ts";
-import { entryNotice, inodeNotice, lookUpNotice } from "./fuse-messages.ts";
+import { MAX_NOTICE_PATH, entryNotice, inodeNotice, lookUpNotice } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
 import type { ProtectedParts } from "./protected-parts.ts";
-
-/** The agent passes a notice through a pipe, in one piece. */
-const MAX_NOTICE_PATH = 4_000;
 
 export class HostChanges {
   readonly #tree: FolderTree;
   readonly #mounts: MountPoints;
   readonly #parts: ProtectedParts;
   readonly #notify: (notice: Buffer) => void;
+  /** The names with events that are still to be checked, by their folders. */
+  readonly #events = new Map<FileNode, Set<string>>();
   #hasRecovered = false;
 
   constructor(
@@ -28,13 +27,8 @@ export class HostChanges {
     this.#notify = notify;
     tree.onUnknown = () => this.recover();
     tree.onEvent = (folder, name) => {
-      try {
-        if (this.#isShown(folder, name)) return;
-        if (folder.isFolder && name !== "") this.#compareEntry(folder, name);
-        this.#compare(folder, tree.tryStat(folder));
-      } catch {
-        // The tree is at one of its limits. What the guest has cached expires.
-      }
+      if (this.#events.size === 0) setImmediate(this.checkEvents);
+      this.#events.set(folder, (this.#events.get(folder) ?? new Set<string>()).add(name));
     };
     mounts.onChange = (node) => {
       notify(inodeNotice(node.id));
@@ -43,6 +37,27 @@ export class HostChanges {
       this.#showMove(node);
       this.#renew(node);
     };
+  }
+
+  /** A file's events come in bursts, for which one check suffices. */
+  readonly checkEvents = (): void => {
+    for (const [folder, names] of this.#events) {
+      this.#events.delete(folder);
+      for (const name of names) {
+        try {
+          if (this.#isShown(folder, name)) continue;
+          if (folder.isFolder && name !== "") this.#compareEntry(folder, name);
+          this.#compare(folder, this.#tree.tryStat(folder));
+        } catch {
+          // The tree is at one of its limits. What the guest has cached expires.
+        }
+      }
+    }
+  };
+
+  /** The tree's descriptor is about to be closed. */
+  close(): void {
+    this.#events.clear();
   }
 
   /** Looks for a node that is no longer in its place. Returns whether it was found. */

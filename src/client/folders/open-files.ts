@@ -37,6 +37,8 @@ const WRITE_CACHE = 1;
 /** The kernel sets this flag for writes that bypass its page cache. */
 const WRITE_LOCKOWNER = 2;
 export const DIRECT_IO = 1;
+/** Lets the agent send a new file's first changes only when the file is closed (new-files.c). */
+const DEFERS = 1 << 30;
 /**
  * A handle tells the client's next process how to open the file again: it has this mark, the access
  * mode, a digest of the file's birth, and a serial number. A handle without the mark tells nothing.
@@ -53,6 +55,11 @@ function readMaxDescriptors(): number {
   const [, limit = 1_024] =
     /open files +(\d+)/.exec(readFileSync("/proc/self/limits", "utf8")) ?? [];
   return Math.min(Number(limit) / 4, 65_536);
+}
+
+export interface Descriptor {
+  readonly fd: number;
+  readonly stats: BigIntStats;
 }
 
 interface OpenFile {
@@ -82,19 +89,22 @@ export class OpenFiles {
   }
 
   /** Takes the descriptor over. Beyond the limit, the file is opened anew for each request. */
-  add(node: FileNode, fd: number, flags: number): Buffer {
+  add(node: FileNode, { fd, stats }: Descriptor, flags: number, mayDefer = false): Buffer {
     const handle =
       HANDLE.mark |
       (BigInt(flags & ACCESS_MODE) << HANDLE.modeShift) |
-      (digestBirth(toBirth(fstatSync(fd, { bigint: true }))) << HANDLE.birthShift) |
+      (digestBirth(toBirth(stats)) << HANDLE.birthShift) |
       BigInt.asUintN(HANDLE.serialBits, ++this.#serial);
     if (!this.#keep(handle, { node, fd, flags })) closeSync(fd);
     // The page cache would split an append at a page's end, where another writer could get between.
-    return pack(handle, flags === (O_WRONLY | O_APPEND) ? DIRECT_IO : 0, 0);
+    const mode = flags === (O_WRONLY | O_APPEND) ? DIRECT_IO : mayDefer ? DEFERS : 0;
+    const inode = BigInt.asUintN(32, this.#deps.tree.toShownInode(node, stats));
+    return pack(handle, mode, Number(inode));
   }
 
   open(node: FileNode, flags: number): Buffer {
-    return this.add(node, this.#open(node, flags), flags);
+    const fd = this.#open(node, flags);
+    return this.add(node, { fd, stats: fstatSync(fd, { bigint: true }) }, flags);
   }
 
   openPlace = (node: FileNode, handle: bigint): number =>

@@ -8,7 +8,7 @@ export const FUSE_SESSION = {
   keyAt: 40,
   keyBytes: 8,
   openBytes: 72,
-  flags: { holdsLocks: 0x1000, isMapped: 0x2000, endsClaims: 0x4000 },
+  flags: { takesHostInodes: 0x800, holdsLocks: 0x1000, isMapped: 0x2000, endsClaims: 0x4000 },
   /** The id of the response after which the agent opens its session again. */
   connectionEnded: 2n ** 64n - 2n,
 } as const;
