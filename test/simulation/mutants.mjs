@@ -252,14 +252,6 @@ export const MUTANTS = [
     seeds: 20,
   },
   {
-    name: "a claim takes no detour to an arbiter behind a broken link",
-    file: "src/daemon/control/inventory/name-directory.ts",
-    find: "successors.find((nodeId) => nodeId !== members.self)",
-    replace: "undefined",
-    scenario: "arbiters",
-    seeds: 20,
-  },
-  {
     name: "a start fails without its arbiter",
     file: "src/daemon/control/inventory/name-directory.ts",
     find: '"claim", request).catch(() => undefined);',

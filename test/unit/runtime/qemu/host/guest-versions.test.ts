@@ -208,6 +208,13 @@ describe("an arm64 guest with KVM", () => {
     }
   });
 
+  it("has no steal time, unless it was saved with steal time", () => {
+    const { arm_steal_time: _off, ...earlier } = before.ofBoot;
+    const toArgument = (saved: typeof earlier) =>
+      after.toCpuArgument("host", after.ofRestore(saved, "host"));
+    expect([before.ofBoot, earlier].map(toArgument)).toEqual(["host,kvm-steal-time=off", "host"]);
+  });
+
   it("is refused without one of its features, and on another processor", () => {
     expect(judge(after.ofBoot, toNode(before))).toBe("it needs the processor features gcs, future");
     expect(judge(before.ofBoot, toNode(armHost("sve", { revision: 2 })))).toBe(
