@@ -139,7 +139,7 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
     if (found instanceof AppError) {
       const why = errorText(found);
       options.log.error(
-        "QEMU is missing: existing sandboxes are kept, but no new ones can be started",
+        "QEMU cannot be used: existing sandboxes are kept, but no new ones can be started",
         {
           why,
         },

@@ -208,6 +208,7 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
   const listSandboxes = async (ids?: string[]) =>
     (await sandboxRpc.list({ ...(ids && { ids }) })).items.filter(isWorthBackup);
   const forSandboxes: RestoreDeps["forSandboxes"] = {
+    nodes,
     clock,
     random,
     nodeId,

@@ -6,6 +6,7 @@ import {
   AppError,
   NO_OWNER,
   ROOTFS_FILE,
+  assertLabelsKnown,
   errorText,
   isAppError,
   networkKey,
@@ -35,7 +36,7 @@ import type { RestoredVolumes } from "./restore-volumes.ts";
 import type { SavedSandbox } from "./sandbox-format.ts";
 
 export interface RestoredSandboxDeps
-  extends OwnFileDeps, NodeDeps<"nodeId" | "clock" | "catalog" | "records"> {
+  extends OwnFileDeps, NodeDeps<"nodeId" | "clock" | "catalog" | "records" | "nodes"> {
   readonly driver: RuntimeDriver;
   readonly sandboxes: Pick<Sandboxes, "handOver" | "gate">;
   readonly sandboxRpc: Pick<SandboxRpc, "find" | "claimSandbox">;
@@ -109,6 +110,7 @@ export class RestoredSandboxes {
     const { project } = row.info;
     if (project !== undefined && records.get("project", project) === undefined)
       throw new AppError("project_not_found", `its project ${project} does not exist`);
+    assertLabelsKnown(row.info.labels, () => this.#deps.nodes.all());
     // The bucket may have brought a later state back meanwhile.
     await this.#assertAbsent(row.info);
     const why = whyWithoutMemory(row.info, sources);
