@@ -663,4 +663,12 @@ export const MUTANTS = [
     scenario: "jobs/lost-artifact",
     seeds: 1,
   },
+  {
+    name: "a node reserves a place under a limit only with itself",
+    file: "src/daemon/control/records/reservations.ts",
+    find: "members.voters()?.nodes ?? [members.self]",
+    replace: "[members.self]",
+    scenario: "limits/none",
+    seeds: 2,
+  },
 ];

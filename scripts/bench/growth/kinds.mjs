@@ -84,9 +84,9 @@ const WITHOUT_GUESTS = [
       (side.lastSnapshot = Promise.resolve(side.lastSnapshot).then(() =>
         side.call("POST", "/v1/sandboxes/origin/snapshots", { display_name: `s${number}` }),
       )),
-    use: (side, { snapshot }) => side.call("GET", `/v1/snapshots/${snapshot.display_name}`),
+    use: (side, { snapshot_id }) => side.call("GET", `/v1/snapshots/${snapshot_id}`),
     list: `/v1/snapshots?${PAGE}`,
-    remove: (side, { snapshot }) => side.call("DELETE", `/v1/snapshots/${snapshot.snapshot_id}`),
+    remove: (side, { snapshot_id }) => side.call("DELETE", `/v1/snapshots/${snapshot_id}`),
   },
   {
     // The templates and snapshots have made them. Only the daemon deletes jobs.

@@ -403,7 +403,7 @@ export async function createRuntime(
     factDeposits: state.factDeposits,
     listArbiters: state.listArbiters,
     sandboxes,
-    ownVolumes: (key, user) => volumeService.own(key, user),
+    ownVolumes: (...input) => volumeService.own(...input),
   });
   const leases = new GuestLeases({ projectSuspensions, clock, queues, hub, sandboxes });
   const diskHolders = new DiskHolders({ volumes, sandboxes, leases });
@@ -417,7 +417,7 @@ export async function createRuntime(
     sandboxes,
     driver,
     others: () => members.others(),
-    fetchVolumes: (nodeId, key, user) => sandboxRpc.volumes(nodeId, key, user),
+    fetchVolumes: (...input) => sandboxRpc.volumes(...input),
     fetchSandboxes: (nodeId, key) => sandboxRpc.listNeeding(nodeId, key),
     publishesNeeds: (nodeId) => !isTooOld(nodes.get(nodeId) ?? {}),
     claimName: (key, create, signal) => sandboxRpc.claimVolume(key, create, { signal }),

@@ -14,8 +14,8 @@ import type { RecoverRequest } from "../sandbox/durable.ts";
 import type { MovedVolume, MoveRequest } from "../sandbox/move.ts";
 
 export interface VolumeService {
-  /** The volumes of all nodes, ordered by name. */
-  list(): Promise<VolumeList>;
+  /** The volumes of all nodes, ordered by name. @param project only those of this project */
+  list(project?: string): Promise<VolumeList>;
   /** A volume of any node. @throws AppError volume_not_found */
   get(name: string): Promise<VolumeInfo>;
   /**

@@ -483,7 +483,7 @@ export interface Swarm {
   reportDamage(digest: string): void;
   /** Resolves when `upload_limit` allows that many bytes of another transfer to the receiver. */
   paceUpload(receiver: string, bytes: number): Promise<void>;
-  views(): readonly SwarmView[];
+  views(artifactId?: string): readonly SwarmView[];
   /** Since start: `sent_bytes`, `received_bytes`, `chunk_mismatch`, `wire_invalid`. */
   counters(): Readonly<Record<string, number>>;
 }

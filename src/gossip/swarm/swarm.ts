@@ -418,10 +418,10 @@ class NodeSwarm implements RunningSwarm {
     return this.#tallies.totals();
   }
 
-  views(): readonly SwarmView[] {
+  views(artifactId?: string): readonly SwarmView[] {
     const { catalog, members } = this.#deps;
     const byArtifact = new Map<string, SwarmView>();
-    for (const { id, owner, value } of catalog.list("holding")) {
+    for (const { id, owner, value } of catalog.list("holding", { id: artifactId })) {
       if (value === undefined) continue;
       const { digest, size_bytes } = value;
       const chunk_count = this.#chunkCount(digest, size_bytes);

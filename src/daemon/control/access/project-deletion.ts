@@ -23,14 +23,14 @@ const TAGS_BY_PROJECT = defineIndex("tag", ({ name }) => [splitName(name).projec
 async function listOwned({ clock, records, services }: ProjectDeletionDeps, project: string) {
   const [sandboxes, volumes] = await Promise.all([
     services.sandboxes.list({ cluster: true, project, limit: 1 }),
-    services.volumes.list(),
+    services.volumes.list(project),
   ]);
   const has = (kind: "template" | "snapshot"): boolean =>
     services.templates.list({ project, kind, limit: 1 }).items.length > 0;
   const found = {
     "active tokens": records.index(TOKENS_BY_EXPIRY).count(project, timestampNow(clock)) > 0,
     sandboxes: sandboxes.items.length > 0,
-    volumes: volumes.items.some((volume) => volume.project === project),
+    volumes: volumes.items.length > 0,
     networks: records.index(NETWORKS_BY_PROJECT).count(project) > 0,
     secrets: records.index(SECRETS_BY_PROJECT).count(project) > 0,
     templates: has("template"),

@@ -3,6 +3,7 @@ import type { Cluster } from "../../../gossip/index.ts";
 import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import { stopAll } from "../../../system/work/work-queues.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { defineIndex } from "../../../domain/index.ts";
 
 /** At most one event of a kind goes out per second. */
 const CLUSTER_EVENT_MS = 1_000;
@@ -33,6 +34,10 @@ export function announceCluster(deps: AnnounceDeps): () => Promise<void> {
   return () => stopAll([queue, swarms]);
 }
 
+const INCOMPLETE_HOLDINGS = defineIndex("holding", ({ complete }, { id }) =>
+  complete ? [] : [id],
+);
+
 /**
  * Publishes changes in the progress of transfers. Progress writes no catalog entries, so the swarms
  * are polled each second while any transfer is incomplete.
@@ -42,8 +47,10 @@ function announceSwarms({ catalog, cluster, hub, queues }: AnnounceDeps): WorkQu
   let last = new Map<string, string>();
   const poll = () => {
     const now = new Map(
-      cluster.swarm
-        .views()
+      catalog
+        .index(INCOMPLETE_HOLDINGS)
+        .listKeys()
+        .flatMap((id) => cluster.swarm.views(id))
         .filter(({ nodes }) => nodes.some(({ complete }) => !complete))
         .map((swarm) => [swarm.artifact_id, JSON.stringify(swarm)]),
     );

@@ -2,7 +2,6 @@
 import {
   ONLY_KEY,
   defineIndex,
-  selectIf,
   LIMITS,
   isActiveJob,
   findSurplus,
@@ -12,18 +11,32 @@ import {
 import { listNewestFirst, toAgeKey, type Row } from "../records/pages.ts";
 import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
 
-export interface JobList {
-  /** Jobs behind `key`, newest first. */
-  from(key?: string): Iterable<Row<JobRecord>>;
+interface Selection {
+  readonly template_id?: string | undefined;
+  readonly project?: string | undefined;
 }
 
-const JOBS_BY_AGE = defineIndex("job", () => selectIf(true), {
+export interface JobList {
+  /** Jobs behind `key`, newest first. @param selection leaves out most jobs that do not match it */
+  from(key?: string, selection?: Selection): Iterable<Row<JobRecord>>;
+}
+
+/** The most selective key is the first. */
+const toKeys = ({ template_id, project }: Selection): string[] =>
+  [template_id && `template ${template_id}`, project && `project ${project}`]
+    .flatMap((key) => key || [])
+    .concat(ONLY_KEY);
+
+const JOBS_BY_AGE = defineIndex("job", toKeys, {
   getPosition: ({ created_at, job_id }) => toAgeKey(created_at, job_id),
 });
 
 export const createJobList = (catalog: Catalog): JobList => ({
-  from: (key) =>
-    listNewestFirst((position) => catalog.index(JOBS_BY_AGE).findBefore(ONLY_KEY, position), key),
+  from: (key, selection = {}) =>
+    listNewestFirst(
+      (position) => catalog.index(JOBS_BY_AGE).findBefore(toKeys(selection)[0], position),
+      key,
+    ),
 });
 
 /** Deletes the oldest finished jobs above each project's share. @returns how many */

@@ -59,7 +59,10 @@ export function createJobService(deps: JobServiceDeps): JobService {
       const status = knownStatus(filter.status, JOB_STATUSES);
       const id = filter.template_id === undefined ? undefined : filterId(filter.template_id);
       const rows = matching(
-        jobs.from(order ? undefined : keyOfToken(next_token)),
+        jobs.from(order ? undefined : keyOfToken(next_token), {
+          template_id: id,
+          project: filter.project,
+        }),
         (job) =>
           (status === undefined || job.status === status) &&
           maySee(filter, job) &&

@@ -3,6 +3,7 @@
  * qualified by their project, and may end in `@NODE`.
  */
 import {
+  maySee,
   AppError,
   ambiguousError,
   assertCapability,
@@ -42,12 +43,14 @@ export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsD
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities" | "volumes">;
   /**
    * Lists a node's volumes, or only the one of that name.
+   * @param project lets the node leave out the volumes of other owners
    * @throws AppError peer_unreachable
    */
   readonly fetchVolumes: (
     nodeId: string,
     key?: string,
     user?: SandboxSummary,
+    project?: string,
   ) => Promise<readonly VolumeInfo[]>;
   readonly diskHolders: {
     withDisksFree<T>(keys: readonly string[], work: () => Promise<T>): Promise<T>;
@@ -64,7 +67,7 @@ export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
    * @param user a sandbox that is about to use that volume
    * @throws AppError volume_busy for a user, during the volume's deletion or rollback
    */
-  own(key?: string, user?: SandboxSummary): Promise<readonly VolumeInfo[]>;
+  own(key?: string, user?: SandboxSummary, project?: string): Promise<readonly VolumeInfo[]>;
   /**
    * Like `find`, and tells the volume's node about a sandbox of this node.
    * @throws AppError volume_not_found, volume_busy
@@ -136,7 +139,11 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const found = findVolumeSnapshot(volume, snapshot);
     return { ...found, volume, image: snapshotImageName(key, snapshot) };
   };
-  const own = async (key?: string, user?: SandboxSummary): Promise<VolumeInfo[]> => {
+  const own = async (
+    key?: string,
+    user?: SandboxSummary,
+    project?: string,
+  ): Promise<VolumeInfo[]> => {
     if (key !== undefined && user !== undefined && volumes.has(key)) {
       const loss = [...losses].find(({ keys }) => keys.includes(key))?.loss;
       const activity = loss === "rollback" ? "rolled back" : "deleted";
@@ -144,7 +151,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_busy", `volume ${key} is being ${activity}`);
       if (user.node_id !== self) needs.note(user);
     }
-    const wanted = key === undefined ? volumes.list() : [volumes.get(key) ?? []].flat();
+    const wanted = key === undefined ? volumes.list(project) : [volumes.get(key) ?? []].flat();
     return Promise.all(wanted.map(describe));
   };
   /** The inventory stands in for nodes that do not respond. */
@@ -152,12 +159,13 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     nodeIds: readonly string[],
     key?: string,
     user?: SandboxSummary,
+    project?: string,
   ): Promise<VolumeList> => {
     const unanswered: { node_id: string; reason: string }[] = [];
     const lists = nodeIds.map(async (node_id) => {
-      if (node_id === self) return own(key, user);
+      if (node_id === self) return own(key, user, project);
       try {
-        return await deps.fetchVolumes(node_id, key, user);
+        return await deps.fetchVolumes(node_id, key, user, project);
       } catch (error) {
         if (isAppError(error, "volume_busy")) throw error;
         unanswered.push({ node_id, reason: errorText(error) });
@@ -230,10 +238,12 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       const { key } = parseReference(reference);
       return needs.withNeeds(...(await Promise.all([find(reference), needs.survey(key)])));
     },
-    async list() {
-      const [found, survey] = await Promise.all([listOn([self, ...deps.others()]), needs.survey()]);
+    async list(project) {
+      const listed = listOn([self, ...deps.others()], undefined, undefined, project);
+      const [found, survey] = await Promise.all([listed, needs.survey()]);
       const list = withLost(found);
-      return { ...list, items: list.items.map((volume) => needs.withNeeds(volume, survey)) };
+      const items = list.items.filter((volume) => maySee({ project }, volume));
+      return { ...list, items: items.map((volume) => needs.withNeeds(volume, survey)) };
     },
     async findNode(reference, preferred) {
       const { items } = await search(reference);

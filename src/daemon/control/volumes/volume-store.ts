@@ -7,6 +7,7 @@
  */
 import { basename, join } from "node:path";
 import {
+  maySee,
   AppError,
   creationInProgressError,
   CONTENT_FOLDER,
@@ -187,9 +188,11 @@ export class Volumes {
     return { size_bytes: found?.sizeBytes ?? 0, used_bytes: found?.usedBytes ?? 0 };
   }
 
-  /** Ordered by name. */
-  list(): readonly StoredVolume[] {
-    return [...this.#known.values()].sort((a, b) => (volumeKey(a) < volumeKey(b) ? -1 : 1));
+  /** Ordered by name. @param project only those of this project */
+  list(project?: string): readonly StoredVolume[] {
+    return [...this.#known.values().filter((volume) => maySee({ project }, volume))].sort((a, b) =>
+      volumeKey(a) < volumeKey(b) ? -1 : 1,
+    );
   }
 
   get = (name: string): StoredVolume | undefined => this.#known.get(name);

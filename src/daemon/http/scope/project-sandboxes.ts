@@ -56,10 +56,7 @@ export function projectVolumes(scope: ProjectScope): Partial<VolumeService> {
   const { reference: own } = scope;
   const { volumes } = scope.services;
   return {
-    async list() {
-      const list = await volumes.list();
-      return { ...list, items: list.items.filter((volume) => maySee(scope, volume)) };
-    },
+    list: () => volumes.list(scope.project),
     get: (name) => volumes.get(own(name)),
     create: (request, context) => volumes.create(request, context),
     move: (name, ...rest) => volumes.move(own(name), ...rest),

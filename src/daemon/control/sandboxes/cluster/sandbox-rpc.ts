@@ -80,6 +80,7 @@ export const sandboxProtocol = defineProtocol({
         claim: z.boolean().optional(),
         /** A sandbox that is about to use the named volume. */
         user: sandboxSummarySchema.optional(),
+        project: word.optional(),
       }),
       response: z.looseObject({ volumes: z.array(volumeSchema), holders }),
     },
@@ -138,7 +139,12 @@ export interface SandboxRpc {
   /** Finds the sandbox of another node with whose token the request was signed. */
   findSigner(signed: SignedFile): Promise<SandboxLocation | undefined>;
   /** Lists the volumes of another node. @throws AppError peer_unreachable, wire_invalid */
-  volumes(nodeId: string, key?: string, user?: SandboxSummary): Promise<readonly VolumeInfo[]>;
+  volumes(
+    nodeId: string,
+    key?: string,
+    user?: SandboxSummary,
+    project?: string,
+  ): Promise<readonly VolumeInfo[]>;
   /** Lists at least those sandboxes of another node that need the volume, or any volume. */
   listNeeding(nodeId: string, key?: string): Promise<SandboxInfo[]>;
   stop(): Promise<void>;
@@ -153,7 +159,11 @@ export interface SandboxRpcDeps extends InventoryClaimDeps {
     "list" | "listByVolume" | "startingIds" | "ended" | "find" | "findEnded" | "findSigner" | "gate"
   >;
   readonly inventory: Inventory;
-  readonly ownVolumes: (key?: string, user?: SandboxSummary) => Promise<readonly VolumeInfo[]>;
+  readonly ownVolumes: (
+    key?: string,
+    user?: SandboxSummary,
+    project?: string,
+  ) => Promise<readonly VolumeInfo[]>;
 }
 
 /** Shortens a page of sandboxes with large labels. The reader follows its token. */
@@ -213,9 +223,9 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       claims.directory.noteDirectClaim("sandbox", claim, toNode(peer));
       return { holders: claims.sandboxes.respond(claim, toNode(peer)) };
     },
-    async volumes({ name, claim, user }, peer) {
+    async volumes({ name, claim, user, project }, peer) {
       if (claim !== true || name === undefined)
-        return { volumes: await deps.ownVolumes(name, user) };
+        return { volumes: await deps.ownVolumes(name, user, project) };
       assertStarted();
       claims.directory.noteDirectClaim("volume", [name], toNode(peer));
       return { volumes: [], holders: claims.volumes.respond([name], toNode(peer)) };
@@ -306,8 +316,8 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       );
       return found.flat()[0];
     },
-    async volumes(nodeId, name, user) {
-      return (await client.call(nodeId, "volumes", { name, user })).volumes;
+    async volumes(nodeId, name, user, project) {
+      return (await client.call(nodeId, "volumes", { name, user, project })).volumes;
     },
     async listNeeding(nodeId, key) {
       const found: SandboxInfo[] = [];
