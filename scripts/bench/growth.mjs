@@ -1,6 +1,7 @@
 // Creates, uses, lists and deletes every kind of object in two clusters of two nodes: one has the
 // usual number of each kind, and the other ten times as many. Compares the processor time of the
 // daemons' main threads, also on the node that only learns of the changes.
+// GROWTH_MAIN names the main.js of another build.
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -104,14 +104,14 @@ const KINDS: Readonly<Record<string, Kind>> = {
 
 /** Calls `add` with the number of entries that each read of the catalog returns. */
 function countReads(catalog: Catalog, add: (count: number) => void): void {
-  const { get, list, index } = { ...catalog };
+  const real = { ...catalog };
   const counted = <T>(items: T[]): T[] => (add(items.length), items);
-  catalog.get = (...input) => (add(1), get(...input));
+  catalog.get = (...input) => (add(1), real.get(...input));
   catalog.list = function* (kind, options) {
-    for (const entry of list(kind, options)) yield (add(1), entry);
+    for (const entry of real.list(kind, options)) yield (add(1), entry);
   };
   catalog.index = (rule) => {
-    const found = index(rule);
+    const found = real.index(rule);
     return {
       count: (...input) => found.count(...input),
       list: (key) => counted(found.list(key)),

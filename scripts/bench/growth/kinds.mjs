@@ -17,6 +17,8 @@ import { until } from "../local-cluster.mjs";
 
 const PAGE = "limit=10";
 const WEBHOOKS_PER_PROJECT = 10;
+/** Usual numbers of the objects that the names of images and the snapshots of volumes belong to. */
+const [IMAGES, VOLUMES] = [30, 50];
 
 async function writeImage(side, text) {
   const dir = join(side.dir, `image-${text}`);
@@ -49,10 +51,10 @@ async function createWebhookOwner(side, number) {
 }
 
 /** A kind whose objects have their names in their paths. @returns {Kind} */
-const named = (name, path, usual, toFields = (_side) => ({})) => ({
+const named = (name, path, usual, fields = {}) => ({
   name,
   usual,
-  create: (side, number) => side.call("POST", path, { name: `n${number}`, ...toFields(side) }),
+  create: (side, number) => side.call("POST", path, { name: `n${number}`, ...fields }),
   use: (side, object) => side.call("GET", `${path}/${object.name}`),
   list: path,
   remove: (side, object) => side.call("DELETE", `${path}/${object.name}`),
@@ -123,7 +125,7 @@ const WITHOUT_GUESTS = [
   },
   named("project", "/v1/projects", 150),
   named("network", "/v1/networks", 200),
-  named("secret", "/v1/secrets", 90, () => ({ value: "a-secret-value", hosts: ["api.invalid"] })),
+  named("secret", "/v1/secrets", 90, { value: "a-secret-value", hosts: ["api.invalid"] }),
   {
     name: "webhook",
     usual: 50,
@@ -143,16 +145,16 @@ const WITHOUT_GUESTS = [
 
 const toImagePath = (name) => `/v1/images?name=${encodeURIComponent(name)}`;
 
-/** No guest runs for these, but the driver `rootfs` lacks them. @type {Kind[]} */
+/** The driver `rootfs` has neither volumes nor on-demand images. @type {Kind[]} */
 const OF_QEMU = [
   {
     name: "image",
-    usual: 30,
+    usual: IMAGES,
     prepare: async (side) => (side.images = []),
     async create(side, number) {
       const image = await writeImage(side, `${number}`);
       const job = await side.finish(await side.call("POST", "/v1/images/template", { image }));
-      if (number < side.factor * 30) side.images.push(job.template_id);
+      if (number < side.factor * IMAGES) side.images.push(job.template_id);
       return { image, template_id: job.template_id };
     },
     use: (side, { image }) => side.call("POST", "/v1/images/template", { image }),
@@ -199,12 +201,12 @@ const OF_QEMU = [
     list: "/v1/uploads",
     remove: (side, path) => side.call("DELETE", path),
   },
-  named("volume", "/v1/volumes", 50, () => ({ size_bytes: 64 * 2 ** 20, node: "n0" })),
+  named("volume", "/v1/volumes", VOLUMES, { size_bytes: 64 * 2 ** 20, node: "n0" }),
   {
     name: "volume snapshot",
     usual: 25,
     async create(side, number) {
-      const path = `/v1/volumes/n${number % (side.factor * 50)}/snapshots`;
+      const path = `/v1/volumes/n${number % (side.factor * VOLUMES)}/snapshots`;
       return { path, ...(await side.call("POST", path, { name: `s${number}` })) };
     },
     use: (side, { path }) => side.call("GET", path),

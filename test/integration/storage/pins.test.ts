@@ -42,7 +42,7 @@ const withPins = (work: (tools: Tools) => Promise<void>, preexisting: readonly s
     const view = {
       get: catalog.get.bind(catalog),
       list: catalog.list.bind(catalog),
-      index: catalog.index,
+      index: catalog.index.bind(catalog),
       quarantinedRows: () => quarantined,
     } as unknown as OpenedCatalog;
     const put = async (path: string, text: string) => {

@@ -110,7 +110,7 @@ export function startGc(deps: GcDeps): Pick<WorkQueue, "stop"> {
     if (turn === 0 && mustWait) checks.addAfter(OUT_OF_TOUCH_MS, id);
   };
 
-  const steps: WorkQueue = queues.start({
+  const steps = queues.start({
     name: "gc",
     concurrency: 5,
     retry: RETRY.bulk,

@@ -154,12 +154,12 @@ export class Reservations {
     const reservation = { ...scope, reservation_id: random.uuid() };
     const voters = members.voters()?.nodes ?? [members.self];
     const counts: NodeCount[] = [];
-    const majority = Promise.withResolvers<void>();
+    const majority = Promise.withResolvers<undefined>();
     const requests = [...new Set([members.self, ...voters])].map((nodeId) => {
       const note = (response: Omit<NodeCount, "nodeId">): void => {
         counts.push({ ...response, nodeId });
         const votes = counts.filter((count) => voters.includes(count.nodeId)).length;
-        if (2 * votes > voters.length) majority.resolve();
+        if (2 * votes > voters.length) majority.resolve(undefined);
       };
       const done = this.#rpc.call(nodeId, "reserve", reservation).then(note, () => undefined);
       return { nodeId, done };
