@@ -39,6 +39,7 @@ const LAYERS = {
     "records",
     "deps",
     "rpc",
+    "limits",
     "disk inventory jobs refs secrets usage webhooks",
     "quotas transfer",
     "access artifacts content volumes",

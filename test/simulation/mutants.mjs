@@ -665,7 +665,7 @@ export const MUTANTS = [
   },
   {
     name: "a node reserves a place under a limit only with itself",
-    file: "src/daemon/control/records/reservations.ts",
+    file: "src/daemon/control/limits/reservations.ts",
     find: "members.voters()?.nodes ?? [members.self]",
     replace: "[members.self]",
     scenario: "limits/none",

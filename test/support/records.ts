@@ -12,7 +12,7 @@ import {
   type Entry,
 } from "../../src/domain/index.ts";
 import type { Registers } from "../../src/gossip/index.ts";
-import type { WithinLimit } from "../../src/daemon/control/records/reservations.ts";
+import type { WithinLimit } from "../../src/daemon/control/limits/reservations.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { manualClock, memoryDatabase, recordedLog } from "./storage.ts";
 

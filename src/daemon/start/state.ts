@@ -105,7 +105,7 @@ import { listOwnRecords } from "../control/cluster/own-records.ts";
 import { ImageDamage } from "../control/artifacts/image-damage.ts";
 import type { UpperLayers } from "./upper-layers.ts";
 import { ProjectSuspensions } from "../control/records/project-suspensions.ts";
-import { type WithinLimit, Reservations } from "../control/records/reservations.ts";
+import { type WithinLimit, Reservations } from "../control/limits/reservations.ts";
 
 export type Closers = (() => Promise<void>)[];
 

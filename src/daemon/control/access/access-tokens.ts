@@ -22,7 +22,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { WithName } from "./name-turns.ts";
 import type { Projects } from "./projects.ts";
-import type { WithinLimit } from "../records/reservations.ts";
+import type { WithinLimit } from "../limits/reservations.ts";
 
 /** Row that is there while requests over TCP need a token. It outlives the cluster's records. */
 const REQUIRED = "access-tokens-required";

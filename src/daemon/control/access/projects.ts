@@ -18,7 +18,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { WithName } from "./name-turns.ts";
-import type { WithinLimit } from "../records/reservations.ts";
+import type { WithinLimit } from "../limits/reservations.ts";
 
 export interface Projects extends Pick<ProjectService, "list" | "get" | "create" | "change"> {
   /** From memory, and cheap enough for every request. */

@@ -33,8 +33,8 @@ import {
 import { assertNetworkUnused } from "./network-use.ts";
 import { listOperations } from "./pending-operations.ts";
 import { assertNoForkLeft } from "./settlement.ts";
-import type { WithinLimit } from "../records/reservations.ts";
-import { readLimitUse, toLimitError } from "../records/record-limits.ts";
+import type { WithinLimit } from "../limits/reservations.ts";
+import { readLimitUse, toLimitError } from "../limits/record-limits.ts";
 
 const NETWORKS_BY_BLOCK = defineIndex("network", ({ project, subnet }) => [
   qualifiedName(project, toSubnetBlock(subnet)),

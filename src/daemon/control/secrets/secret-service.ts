@@ -25,7 +25,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { SecretKeys } from "./secret-keys.ts";
 import type { SecretUserFinder } from "./secret-users.ts";
-import type { WithinLimit } from "../records/reservations.ts";
+import type { WithinLimit } from "../limits/reservations.ts";
 
 const MAX_RULES_BYTES = 16_384;
 

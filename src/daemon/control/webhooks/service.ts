@@ -20,7 +20,7 @@ import { newEventId, signedPost } from "./message.ts";
 import type { WebhookDeps } from "./ports.ts";
 import type { CollectProgress } from "./progress.ts";
 import type { TemplateWatch } from "./template-watch.ts";
-import type { WithinLimit } from "../records/reservations.ts";
+import type { WithinLimit } from "../limits/reservations.ts";
 import { wantsSandboxes, wantsTemplates } from "./webhook-table.ts";
 
 const SECRET_BYTES = 32;

@@ -3,7 +3,7 @@ import { expect, it } from "vitest";
 import { createAccessTokens } from "../../../../../src/daemon/control/access/access-tokens.ts";
 import type { WithName } from "../../../../../src/daemon/control/access/name-turns.ts";
 import { createProjects } from "../../../../../src/daemon/control/access/projects.ts";
-import { Reservations } from "../../../../../src/daemon/control/records/reservations.ts";
+import { Reservations } from "../../../../../src/daemon/control/limits/reservations.ts";
 import { createSecretService } from "../../../../../src/daemon/control/secrets/secret-service.ts";
 import {
   CLUSTER,
