@@ -27,43 +27,48 @@ const MIN_SHARE = 0.9;
 
 const sum = (values) => values.reduce((total, one) => total + one, 0);
 
-async function prepareCluster(
-  /** @type {{ image: string, closers: Function[], main?: string, hasDeadMember?: boolean }} */ {
-    image,
-    closers,
-    main,
-    hasDeadMember = false,
-  },
-) {
-  const { hosts, remove } = makeNetwork(LIVE_NODES + Number(hasDeadMember));
-  closers.push(remove);
-  const { daemons, stop } = await startCluster(hosts.length, [], hosts, main);
+/** @param {{name: string, address: string}[]} [hosts] network namespaces; loopback by default */
+async function prepareCluster({ image, closers }, hosts = undefined, main = undefined) {
+  const { daemons, stop } = await startCluster(hosts?.length ?? LIVE_NODES, [], hosts, main);
   closers.push(stop);
   const [first] = daemons;
   const request = { source_image_ref: image, writable_layer_size: "64Mi" };
   const job = await first.finish(await first.call("POST", "/v1/templates/from-image", request));
-  await first.call("PUT", `/v1/templates/${job.template_id}/sharing`, { shared: true });
-  await first.call("POST", "/v1/projects", { name: "bench", max_sandboxes: 2_000 });
-  const { token } = await first.call("POST", "/v1/tokens", { project: "bench", role: "write" });
-  if (hasDeadMember) {
-    await daemons.at(-1).kill();
-    await until("a dead member", async () => {
-      const { members } = await first.call("GET", "/v1/cluster");
-      return members.some(({ liveness }) => liveness === "dead");
-    });
-  }
-  const headers = { authorization: `Bearer ${token}` };
   let started = 0;
   /** @returns the function that deletes the sandbox */
-  const start = async () => {
+  const start = async (headers) => {
     const number = started++;
     const { call } = daemons[ROLES.starter[number % ROLES.starter.length]];
     const wanted = { template_id: job.template_id, node: "self", name: `box-${number}` };
-    const { sandbox_id, project } = await call("POST", "/v1/sandboxes", wanted, headers);
-    if (project !== "bench") throw new Error("the sandbox is not under the project's quota");
+    const { sandbox_id } = await call("POST", "/v1/sandboxes", wanted, headers);
     return () => call("DELETE", `/v1/sandboxes/${sandbox_id}`, undefined, headers);
   };
-  return { hosts, daemons, start };
+  return { daemons, start, template_id: job.template_id, readBytes: () => 0 };
+}
+
+/** The sandboxes belong to a project with a quota. */
+async function prepareWithQuota(setup, main = undefined) {
+  const cluster = await prepareCluster(setup, undefined, main);
+  const [{ call }] = cluster.daemons;
+  await call("PUT", `/v1/templates/${cluster.template_id}/sharing`, { shared: true });
+  await call("POST", "/v1/projects", { name: "bench", max_sandboxes: 2_000 });
+  const { token } = await call("POST", "/v1/tokens", { project: "bench", role: "write" });
+  return { ...cluster, start: () => cluster.start({ authorization: `Bearer ${token}` }) };
+}
+
+/** Counts the bytes between the nodes. Requests use the daemons' sockets, and so have no project. */
+async function prepareInNamespaces(setup, hasDeadMember) {
+  const { hosts, remove } = makeNetwork(LIVE_NODES + Number(hasDeadMember));
+  setup.closers.push(remove);
+  const cluster = await prepareCluster(setup, hosts);
+  if (hasDeadMember) {
+    await cluster.daemons.at(-1).kill();
+    await until("a dead member", async () => {
+      const { members } = await cluster.daemons[0].call("GET", "/v1/cluster");
+      return members.some(({ liveness }) => liveness === "dead");
+    });
+  }
+  return { ...cluster, readBytes: () => sum(hosts.map((host) => host.traffic().sent)) };
 }
 
 /**
@@ -71,7 +76,7 @@ async function prepareCluster(
  * @param {{ perSecond?: number, warmS: number, measuredS: number }} load without a rate, as many
  * sandboxes start as possible
  */
-async function measure({ hosts, daemons, start }, { perSecond, warmS, measuredS }) {
+async function measure({ daemons, start, readBytes }, { perSecond, warmS, measuredS }) {
   const lives = [];
   const startAndDelete = async () => {
     const remove = await start();
@@ -80,7 +85,7 @@ async function measure({ hosts, daemons, start }, { perSecond, warmS, measuredS 
   const read = () => ({
     count: lives.length,
     seconds: daemons.slice(0, LIVE_NODES).map(({ pid }) => readMainThreadS(pid)),
-    bytes: sum(hosts.map((host) => host.traffic().sent)),
+    bytes: readBytes(),
   });
   const totalS = warmS + measuredS;
   const ended = AbortSignal.timeout(1_000 * totalS);
@@ -148,11 +153,11 @@ export async function benchUninvolved() {
     /** @type {LayerEntry[]} */
     const entries = [{ path: "file", type: "file", content: Buffer.from("content") }];
     await assembleOciLayout(dir, { layers: [{ entries }], tag: "small" });
-    const clusters = [];
-    for (const options of [{ main }, {}, { hasDeadMember: true }]) {
-      clusters.push(await prepareCluster({ image: `oci:${dir}:small`, closers, ...options }));
-    }
-    const [old, complete, incomplete] = clusters;
+    const setup = { image: `oci:${dir}:small`, closers };
+    const [complete, incomplete] = [
+      await prepareInNamespaces(setup, false),
+      await prepareInNamespaces(setup, true),
+    ];
     // A tenth is less than a machine's changes of speed, so these two work at the same time.
     const shared = { perSecond: STEADY_PER_SECOND / 2, warmS: 15, measuredS: 20 };
     const [allAlive, withDead] = await Promise.all(
@@ -162,7 +167,8 @@ export async function benchUninvolved() {
       full: await measure(cluster, { warmS: 20, measuredS: 15 }),
       steady: await measure(cluster, { perSecond: STEADY_PER_SECOND, warmS: 3, measuredS: 15 }),
     });
-    const [ours, released] = [await measureLoads(complete), await measureLoads(old)];
+    const ours = await measureLoads(await prepareWithQuota(setup));
+    const released = await measureLoads(await prepareWithQuota(setup, main));
     const ratio = ours.full.perSecond / released.full.perSecond;
     return [
       ...compareRoles(`at ${STEADY_PER_SECOND} a second`, ours.steady, released.steady),
