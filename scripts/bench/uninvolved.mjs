@@ -27,7 +27,7 @@ const MIN_SHARE = 0.9;
 
 const sum = (values) => values.reduce((total, one) => total + one, 0);
 
-/** @param {{name: string, address: string}[]} [hosts] network namespaces; loopback by default */
+/** Without `hosts`, the daemons run on loopback. */
 async function prepareCluster({ image, closers }, hosts = undefined, main = undefined) {
   const { daemons, stop } = await startCluster(hosts?.length ?? LIVE_NODES, [], hosts, main);
   closers.push(stop);
@@ -73,10 +73,9 @@ async function prepareInNamespaces(setup, hasDeadMember) {
 
 /**
  * Returns the costs of one sandbox, which include all that the nodes would do without it.
- * @param {{ perSecond?: number, warmS: number, measuredS: number }} load without a rate, as many
- * sandboxes start as possible
+ * Without `perSecond`, as many sandboxes start as possible.
  */
-async function measure({ daemons, start, readBytes }, { perSecond, warmS, measuredS }) {
+async function measure({ daemons, start, readBytes }, { perSecond = undefined, warmS, measuredS }) {
   const lives = [];
   const startAndDelete = async () => {
     const remove = await start();

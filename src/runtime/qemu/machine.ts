@@ -44,7 +44,7 @@ export interface Machine {
   readonly dir: string;
   readonly process: VmProcess;
   readonly qmp: Qmp;
-  /** The files that the process may use. */
+  /** The files that the process may use, without its own copy of the firmware, which is deleted. */
   readonly access: Access;
 }
 
@@ -124,7 +124,7 @@ export async function startMachine(
     if (state === undefined) await assertReadOnly(started.id.pid, dir, access);
     await Promise.all([limitDisks(qmp, vm.limits), hasFirmware && rm(join(dir, firmware))]);
     const agent = await connectUnix(join(dir, VM_FILES.agent), { largeReads: true });
-    return { dir, process: { ...started, agent }, qmp, access };
+    return { dir, process: { ...started, agent }, qmp, access: toAccess(vm, statePath) };
   } catch (cause) {
     vm.cgroup?.release();
     if (started !== undefined) await endProcess(started.id, clock);
