@@ -12,14 +12,16 @@ import { createStartScenario, type Client } from "./starts/client.ts";
 type Create = (name: string) => Promise<() => Promise<unknown>>;
 type Kind = (client: Client) => Create | Promise<Create>;
 
-const [FEW, MANY] = [5, 65];
+const [FEW, MANY] = [5, 125];
 /** A single pass over the added objects, on a single node, is twice as much. */
 const MAX_MORE_READS = (MANY - FEW) / 2;
 /** Periodic passes fall into some rounds, and messages arrive in any order, so the best counts. */
-const ROUNDS = 7;
+const ROUNDS = 9;
 const SETTLE_MS = 1_500;
 /** Keeps the collection of a deleted artifact out of the next round. */
 const PAUSE_MS = 14_000;
+/** Lengthens each pause, so that the rounds do not keep step with a periodic pass. */
+const SHIFT_MS = 1_300;
 
 const getState = ({ node }: Client) => node.daemon!.state;
 
@@ -144,7 +146,7 @@ function toCase(kind: Kind): Case {
         await finish();
         await client.sleep(SETTLE_MS);
         least = Math.min(least, reads);
-        await client.sleep(PAUSE_MS);
+        await client.sleep(PAUSE_MS + round * SHIFT_MS);
       }
       return least;
     };
