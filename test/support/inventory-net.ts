@@ -163,7 +163,8 @@ export class InventoryNet {
       sandboxes: {
         list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
         listByVolume: () => [...rows.values()],
-        startingIds: () => [...rows.keys()].filter((id) => rows.get(id)?.status === "STARTING"),
+        startingIds: () =>
+          [...rows].flatMap(([id, { status }]) => (status === "STARTING" ? id : [])),
         gate: new RequestGate(clock),
         find: (idOrName) => findSandbox([...rows.values()], idOrName),
         ended: () => [],

@@ -14,7 +14,6 @@ import { createMessageSplitter } from "../../system/frame-splitter.ts";
 import type { Client } from "../api/client.ts";
 import { DataGone } from "../api/data-watch.ts";
 import type { CliIo } from "../api/io.ts";
-import { plain } from "../api/plain-text.ts";
 import { toStatePath } from "../api/state-folder.ts";
 import { listReadOnlySources } from "./find-parts.ts";
 import { FolderLocks } from "./folder-locks.ts";
@@ -139,7 +138,7 @@ function openState(io: CliIo, mountName: string, path: string): FolderState | un
     return new FolderState(toStatePath(io, "folders"), mountName);
   } catch (error) {
     io.err(
-      `warning: ${path} is served without the records for a restart of this client: ${plain(errorText(error))}\n`,
+      `warning: ${path} is served without the records for a restart of this client: ${errorText(error)}\n`,
     );
     return undefined;
   }
@@ -219,4 +218,4 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
 export const warnUnserved =
   ({ io }: Pick<LinkDeps, "io">, path: string) =>
   (error: unknown) =>
-    io.err(`warning: ${path} is not served: ${plain(errorText(error))}\n`);
+    io.err(`warning: ${path} is not served: ${errorText(error)}\n`);

@@ -13,7 +13,6 @@ import {
   splitName,
   isAppError,
   sandboxKeys,
-  selectSandboxes,
   toSandboxInfo,
   withContainerSize,
   type RunSandboxRequest,
@@ -43,7 +42,7 @@ export interface SandboxServiceDeps extends NodeDeps<"records" | "nodes"> {
   readonly egress: Pick<EgressPolicies, "plan" | "planChange" | "refresh" | "check">;
   readonly requestLog: Pick<RequestLog, "list">;
   readonly sandboxes: Sandboxes;
-  readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list" | "listSummaries">;
+  readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list" | "listOwn" | "listSummaries">;
   readonly cleanupPlans: Pick<CleanupPlans, "awaitCleanup">;
   readonly moves: Pick<Moves, "moveSandbox">;
   readonly durability: Pick<Durability, "absentDeletions" | "lostSandboxes">;
@@ -108,8 +107,7 @@ export function createSandboxService(deps: SandboxServiceDeps): SandboxService {
     },
     async list(filter = {}) {
       if (filter.cluster === true || filter.node !== undefined) return sandboxRpc.list(filter);
-      const ended = filter.all === true ? sandboxes.ended() : [];
-      return selectSandboxes([...sandboxes.list(), ...ended], filter);
+      return sandboxRpc.listOwn(filter);
     },
     listSummaries: (filter) => sandboxRpc.listSummaries(filter),
     stats: (idOrName) => sandboxes.measure(idOrName),

@@ -5,6 +5,7 @@
  */
 import {
   CLUSTER,
+  defineIndex,
   nodeCapabilities,
   toGuestSpec,
   startsFromBase,
@@ -14,6 +15,9 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 const MIB = 1024 ** 2;
+const TEMPLATES_BY_PROJECT = defineIndex("template", ({ project }) =>
+  project === undefined ? [] : [project],
+);
 
 export interface TemplateSize {
   readonly id: string;
@@ -55,16 +59,12 @@ const byPrecedence = (a: TemplateRecord, b: TemplateRecord): number =>
 
 export class TemplateSizes {
   readonly #deps: TemplateSizeDeps;
-  /** Project of each template or snapshot that has one. Absent until the first use. */
-  #owners: Map<string, string> | undefined;
-  readonly #byProject = new Map<string, Set<string>>();
   readonly #lists = new Map<string, { bytesPerMib: number; sizes: readonly TemplateSize[] }>();
 
   constructor(deps: TemplateSizeDeps) {
     this.#deps = deps;
-    deps.catalog.subscribe(({ kind, id }) => {
+    deps.catalog.subscribe(({ kind }) => {
       if (kind === "template" || kind === "artifact") this.#lists.clear();
-      if (kind === "template" && this.#owners !== undefined) this.#index(this.#owners, id);
     });
   }
 
@@ -94,11 +94,7 @@ export class TemplateSizes {
   }
 
   #records(project: string): TemplateRecord[] {
-    if (this.#owners === undefined) {
-      this.#owners = new Map();
-      for (const { id } of this.#deps.catalog.list("template")) this.#index(this.#owners, id);
-    }
-    return [...(this.#byProject.get(project) ?? [])].flatMap((id) => this.#get(id) ?? []);
+    return this.#deps.catalog.index(TEMPLATES_BY_PROJECT).list(project);
   }
 
   /** Each start of a sandbox asks for this list, so it is kept until the catalog changes it. */
@@ -141,14 +137,5 @@ export class TemplateSizes {
 
   #get(id: string): TemplateRecord | undefined {
     return this.#deps.catalog.get(CLUSTER, "template", id)?.value;
-  }
-
-  #index(owners: Map<string, string>, id: string): void {
-    this.#byProject.get(owners.get(id) ?? "")?.delete(id);
-    owners.delete(id);
-    const project = this.#get(id)?.project;
-    if (project === undefined) return;
-    owners.set(id, project);
-    this.#byProject.set(project, (this.#byProject.get(project) ?? new Set<string>()).add(id));
   }
 }

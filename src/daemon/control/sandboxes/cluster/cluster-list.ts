@@ -75,22 +75,6 @@ function withCount(
   return { ...page, following };
 }
 
-/** Returns the ids of this node's sandboxes between the filter's two positions. */
-export function ownIdsInRange(
-  inventory: Pick<Inventory, "ownInOrder">,
-  filter: SandboxFilter,
-): string[] {
-  const { next_token, until, oldest_first = false } = filter;
-  const isInRange = sandboxMatcher(until === undefined ? {} : { until, oldest_first });
-  const after = next_token === undefined ? undefined : parsePosition(next_token);
-  const ids: string[] = [];
-  for (const summary of inventory.ownInOrder(after, oldest_first)) {
-    if (!isInRange(summary)) break;
-    ids.push(summary.sandbox_id);
-  }
-  return ids;
-}
-
 /** Reads a node's first `count` sandboxes that fit. */
 async function readNode(
   { pageOf }: ClusterListDeps,

@@ -42,7 +42,8 @@ import {
   type FoundSandbox,
   type SandboxLocation,
 } from "./cluster-find.ts";
-import { listCluster, listSummaries, ownIdsInRange } from "./cluster-list.ts";
+import { listCluster, listSummaries } from "./cluster-list.ts";
+import { listOwn } from "./own-list.ts";
 import type { Sandboxes } from "../sandboxes.ts";
 import type { SignedFile } from "../access/signed-files.ts";
 
@@ -135,6 +136,8 @@ export interface SandboxRpc {
   claimVolume<T>(key: string, create: () => Promise<T>, options?: ClaimOptions): Promise<T>;
   /** Lists the sandboxes of all nodes. @throws AppError invalid_request */
   list(filter: SandboxFilter): Promise<SandboxPage>;
+  /** Lists the sandboxes of this node. @throws AppError invalid_request */
+  listOwn(filter: SandboxFilter): SandboxPage;
   listSummaries(filter: SummaryFilter): readonly SandboxSummary[];
   /** Finds the sandbox of another node with whose token the request was signed. */
   findSigner(signed: SignedFile): Promise<SandboxLocation | undefined>;
@@ -192,15 +195,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     );
   };
 
-  const ownPage = (filter: SandboxFilter): SandboxPage => {
-    const ended = filter.all === true ? sandboxes.ended() : [];
-    // The inventory learns of a sandbox only when its first row is written.
-    const ids =
-      filter.until === undefined
-        ? filter.ids
-        : [...new Set([...ownIdsInRange(inventory, filter), ...sandboxes.startingIds()])];
-    return selectSandboxes([...sandboxes.list(ids), ...ended], filter);
-  };
+  const ownPage = (filter: SandboxFilter): SandboxPage => listOwn(deps, filter);
   const findHere = async (key: string) => {
     let live = sandboxes.find(key);
     if (live === undefined) {
@@ -295,6 +290,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     stop: claims.directory.stop,
     find: (reference) => findInCluster({ members, inventory, findOn, wasReported }, reference),
     list: (filter) => listCluster({ members, inventory, whyBound, pageOf }, filter),
+    listOwn: ownPage,
     listSummaries: (filter) => listSummaries({ members, inventory, whyBound, pageOf }, filter),
     claimSandbox(keys, start, options) {
       const findRivals = () => claims.directory.findRivals("sandbox", keys);

@@ -16,7 +16,10 @@ function createProject() {
     catalog: {
       subscribe: (listener: (typeof listeners)[number]) => listeners.push(listener),
       get: (_owner: string, kind: string, id: string) => ({ value: values.get(`${kind} ${id}`) }),
-      list: () => [],
+      index: () => ({
+        list: () =>
+          [...values].flatMap(([key, value]) => (key.startsWith("template") ? (value ?? []) : [])),
+      }),
     },
   } as unknown as TemplateSizeDeps);
   const list = () => sizes.list("acme").map(({ bytes }) => bytes);

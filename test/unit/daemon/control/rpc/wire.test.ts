@@ -108,6 +108,7 @@ const sandboxes = () =>
       onRemoteChange: subscribe,
       findSandboxes: () => [],
       inOrder: () => [],
+      ownInOrder: () => [],
       saved: { list: () => [] },
     },
     ownVolumes: () => [],

@@ -1,5 +1,5 @@
 /** Pages of the sandboxes of all nodes. */
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import type { SandboxFilter, SandboxInfo } from "../../../../../../src/domain/index.ts";
 import { InventoryNet } from "../../../../../support/inventory-net.ts";
 
@@ -93,6 +93,20 @@ it("transfers about one page for a page, however long the list is", async () => 
     bytes.push(net.traffic.bytes);
   }
   expect(bytes[0]).toBe(bytes[1]);
+});
+
+it("reads a node's own sandboxes only up to the page's end, also with a long label", async () => {
+  const node = (await InventoryNet.make("a")).node("a");
+  const long = "x".repeat(1_000);
+  for (let at = 0; at < 600; at++)
+    node.put({ sandbox_id: `sb-${at}`, labels: at % 2 === 0 ? { long } : {} });
+  const get = vi.spyOn(node.rows, "get");
+  const filter = { limit: 2, labels: [`long=${long}`] };
+  const first = node.rpc.listOwn(filter);
+  const second = node.rpc.listOwn({ ...filter, next_token: first.next_token! });
+  const ids = [...first.items, ...second.items].map(({ sandbox_id }) => sandbox_id);
+  expect(ids).toEqual(["sb-598", "sb-596", "sb-594", "sb-592"]);
+  expect(get.mock.calls.length).toBeLessThan(30);
 });
 
 it("splits a node's response that would not fit into a frame", async () => {
