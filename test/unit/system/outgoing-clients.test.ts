@@ -40,6 +40,7 @@ const CLIENTS: Readonly<Record<string, readonly string[]>> = {
     "daemon/proxy/http2.ts",
     "system/outgoing/tunnels.ts",
     "runtime/agent/agent-connection.ts",
+    "runtime/vm/workers/lent-folder.ts",
   ],
   "connects to a Unix socket, or to a guest's port on this host": [
     "client/docker-api/server.ts",
