@@ -72,6 +72,16 @@ export interface OwnHoldings {
   dropCache(project: string, bytes: number): Promise<number>;
 }
 
+interface SurveyOptions {
+  /** Default: all other members. */
+  readonly nodeIds?: readonly string[];
+  /** The reports of the members that are not asked, or do not respond. */
+  readonly known?: Reports["byNode"];
+  /** Members for which this node has just waited in vain. */
+  readonly silent?: readonly string[];
+  readonly timeoutMs?: number;
+}
+
 export const NO_CLAIM: Claim = { done: () => undefined, cancel: () => undefined };
 
 export class Quotas {
@@ -284,7 +294,7 @@ export class Quotas {
     demand: Demand,
   ): Promise<Reports | { fitsAt: number }> {
     const { members, findHoldings } = this.#deps;
-    const response = await this.#askArbiter(project, limits, demand);
+    const { response, silent } = await this.#askArbiter(project, limits, demand);
     if (response !== undefined && response.reports === undefined)
       return { fitsAt: response.ticket };
     const known = new Map(response?.reports);
@@ -295,13 +305,15 @@ export class Quotas {
       .filter((nodeId) => !known.has(nodeId) || response?.unanswered?.includes(nodeId));
     const wantsDisk = namedResources(demand).includes("disk_bytes") && this.#limitsDisk(project);
     const [others] = await Promise.all([
-      this.#askOthers(project, this.#ticket, { nodeIds: missing, known }),
+      this.#askOthers(project, this.#ticket, { nodeIds: missing, known, silent }),
       wantsDisk && findHoldings()?.measure(project),
     ]);
     return wantsDisk ? this.#dropCache(project, this.#ticket, others, demand.holdings) : others;
   }
 
+  /** `silent` are the arbiters that have not responded. */
   async #askArbiter(project: string, limits: Quota, { holdings, starts }: Demand) {
+    const silent: string[] = [];
     for (const arbiter of this.#deps.listArbiters().slice(0, ASKED_ARBITERS)) {
       const response = await this.#client
         .call(arbiter, "arbitrate", {
@@ -314,9 +326,10 @@ export class Quotas {
           starts,
         })
         .catch(() => undefined);
-      if (response !== undefined) return response;
+      if (response !== undefined) return { response, silent };
+      silent.push(arbiter);
     }
-    return undefined;
+    return { silent: [] };
   }
 
   /** @throws AppError sandbox_unavailable until this node knows its sandboxes */
@@ -388,26 +401,21 @@ export class Quotas {
     return claims.report([...holdings.sum(project, keys), ...written, ...added]);
   }
 
-  /**
-   * Never rejects.
-   * @param options.known the reports of the members that are not asked, or do not respond
-   */
-  async #askOthers(
-    project: string,
-    ticket: number,
-    options: { nodeIds?: readonly string[]; known?: Reports["byNode"]; timeoutMs?: number } = {},
-  ): Promise<Reports> {
+  /** Never rejects. */
+  async #askOthers(project: string, ticket: number, options: SurveyOptions = {}): Promise<Reports> {
     const { members, factDeposits } = this.#deps;
-    const { nodeIds = members.others(), known, ...limit } = options;
+    const { nodeIds = members.others(), known, silent = [], ...limit } = options;
     // Completing the arbiter's survey is no new survey, because that survey has the claims.
     if (ticket > 0 && (known?.size ?? 0) === 0) this.#noteSurvey(project, ticket);
     const byNode = new Map(known);
     const unanswered: string[] = [];
     await Promise.all(
       nodeIds.map(async (nodeId) => {
-        const report = await this.#client
-          .call(nodeId, "report", { project, ticket }, limit)
-          .catch(() => undefined);
+        const report = silent.includes(nodeId)
+          ? undefined
+          : await this.#client
+              .call(nodeId, "report", { project, ticket }, limit)
+              .catch(() => undefined);
         if (report !== undefined) return void byNode.set(nodeId, report);
         unanswered.push(nodeId);
         await factDeposits.adopt(nodeId).catch(() => undefined);
