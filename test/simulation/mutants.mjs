@@ -278,7 +278,7 @@ export const MUTANTS = [
   {
     name: "the arbiter's bound lacks the claims that it grants",
     file: "src/daemon/control/quotas/quota-arbiter.ts",
-    find: "add(bound, request.holdings as readonly Holding[], request.starts ?? 0);",
+    find: "add(bound, request.holdings, request.starts ?? 0);",
     replace: "",
     scenario: "arbiters",
     seeds: 20,

@@ -443,7 +443,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     transport,
     members,
     listArbiters,
-    adopt: cluster.replication.adopt,
+    adopt: (...deposits) => cluster.replication.adopt(...deposits),
   });
   opened.push(factDeposits.stop);
   const inventory = new Inventory({ catalog, facts, members, hub, clock, queues });

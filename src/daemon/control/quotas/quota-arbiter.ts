@@ -97,7 +97,7 @@ export class QuotaArbiter {
     const { bound } = project;
     if (bound !== undefined && this.#isValid(bound, request)) {
       // A claim that does not fit counts too. The survey replaces the bound.
-      add(bound, request.holdings as readonly Holding[], request.starts ?? 0);
+      add(bound, request.holdings, request.starts ?? 0);
       if (this.#fits(bound, request)) return { ticket: bound.ticket };
     }
     const { ticket, byNode, unanswered } = await (project.next ??= this.#survey(name, project));
