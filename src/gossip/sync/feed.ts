@@ -252,8 +252,13 @@ export class Feed {
     if (seen !== undefined) await this.#noteDifferences(peer, seen);
     if (isMoving) return { inSync: undefined, pulled };
     // This node has everything of the peer now, so the peer lacks something.
-    await this.#deps.transport.request(peer, "feed", encode({ v: 1, q: "pull" }), options);
+    await this.poke(peer, options);
     return { inSync: false, pulled };
+  }
+
+  /** Tells a peer to fetch this catalog's changes. @throws AppError peer_unreachable */
+  async poke(peer: PeerId, options: RequestOptions): Promise<void> {
+    await this.#deps.transport.request(peer, "feed", encode({ v: 1, q: "pull" }), options);
   }
 
   /** Notes that both had the same state a moment ago. */

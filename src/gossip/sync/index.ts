@@ -193,7 +193,11 @@ class Replicator implements Replication {
     const wire = facts
       .filter((fact) => supersedes(fact, this.#deps.catalog.get(nodeId, kind, fact.id)))
       .map(({ id, version, value }) => ({ o: nodeId, k: kind, i: id, n: version, x: value }));
-    await this.#intake.merge(this.#intake.check(wire, nodeId, nodeId).good);
+    const merged = await this.#intake.merge(this.#intake.check(wire, nodeId, nodeId).good);
+    if (merged.length === 0) return;
+    // Members accept a published fact only from its owner.
+    for (const peer of this.#reachable())
+      this.#feed.poke(peer, { timeoutMs: REQUEST_MS }).catch(() => undefined);
   };
 
   #receive(from: PeerId, body: Uint8Array): "accept" | "ignore" | "reject" {

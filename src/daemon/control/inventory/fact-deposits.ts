@@ -65,6 +65,12 @@ export class FactDeposits {
         await Promise.all([...this.#kept.keys()].map((nodeId) => this.adopt(nodeId, untilMs)));
         if (this.#kept.size > 0) this.#queue.addAfter(KEEP_MS / 4);
       },
+      // A daemon that is killed closes its connections. After a failure, the next run tries again.
+      watch: () => [
+        transport.onConnection((peer, isConnected) => {
+          if (!isConnected) this.adopt(members.findNode(peer) ?? peer).catch(() => undefined);
+        }),
+      ],
     });
     serveRpc(transport, PROTOCOL, {
       keep: ({ facts }, peer) => {
