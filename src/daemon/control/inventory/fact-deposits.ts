@@ -1,6 +1,6 @@
 /**
- * Keeps facts that wait for their batch at two voters. If the batch does not follow, because its
- * node has died, these voters put the facts into their catalogs, from which all members fetch them.
+ * Two voters keep a copy of the facts that wait for their batch. If their node dies before the
+ * batch, these voters put the facts into their catalogs, from which all members fetch them.
  * So the inventory of a dead node has each name and each share of a quota, although the other
  * members have got no message for them.
  */

@@ -16,9 +16,9 @@ import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import type { ListArbiters } from "./arbiters.ts";
 import { claimantSchema, type Claimant, type Rivals } from "./claims.ts";
 
-/** A member's keys are listed again when that many more are noted, and twice as many as it had. */
+/** The arbiter lists a member again when its noted keys exceed its listed keys by this number. */
 const MIN_NOTED_KEYS = 1_000;
-/** The inventory has an object long before that many further claims have come past the arbiter. */
+/** A node forgets a direct claim after this many others, long after the inventory has its object. */
 const MAX_DIRECT_CLAIMS = 10_000;
 /** A claim has waited for the arbiter already when it goes through another member. */
 const PASSED_ON = { timeoutMs: 1_000 };
