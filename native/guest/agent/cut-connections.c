@@ -96,7 +96,7 @@ static void reset_private_connections(void) {
   }
 }
 
-void reset_cut_connections(int keeps_peers) {
+void reset_cut_connections(enum kept_connections kept) {
   probe_connections("net/tcp"), probe_connections("net/tcp6");
-  if (!keeps_peers) reset_private_connections();
+  if (kept == KEEPS_NONE) reset_private_connections();
 }

@@ -1,7 +1,10 @@
 #ifndef CUT_CONNECTIONS_H
 #define CUT_CONNECTIONS_H
 
-/* The peers in private networks still know the connections of a guest that `keeps_peers`. */
-void reset_cut_connections(int keeps_peers);
+/* Which connections a restore has left open. */
+enum kept_connections { KEEPS_NONE, KEEPS_PRIVATE, KEEPS_ALL };
+
+/* Costs a pass over the kernel's table of connections. */
+void reset_cut_connections(enum kept_connections kept);
 
 #endif

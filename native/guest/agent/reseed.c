@@ -39,7 +39,7 @@ void reseed(struct reader *from) {
   ioctl(random_fd, RNDRESEEDCRNG);
 }
 
-/* Seconds, nanoseconds, entropy, the identity, and whether the private peers know the connections. */
+/* Seconds, nanoseconds, entropy, the identity, and which connections are still open. */
 void renew(struct reader from) {
   struct reader time = from;
   struct timespec now = {.tv_sec = read_u64(&time)};
@@ -48,10 +48,10 @@ void renew(struct reader from) {
   if (is_in_guest && now.tv_sec > 0) clock_settime(CLOCK_REALTIME, &now);
   if (now.tv_sec > 0) advance_timeouts(now.tv_sec * 1000 + now.tv_nsec / 1000000);
   renew_identity(&from);
-  int keeps_peers = read_u32(&from);
+  enum kept_connections kept = read_u32(&from);
   send_frame(DONE, 0, 0, 0);
   /* Without a time, the guest has only been saved, and keeps running. */
-  if (is_in_guest && now.tv_sec > 0) link_write(), reset_cut_connections(keeps_peers);
+  if (is_in_guest && now.tv_sec > 0 && kept != KEEPS_ALL) link_write(), reset_cut_connections(kept);
 }
 
 void tell_time(uint32_t id) {

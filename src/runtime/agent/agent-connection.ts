@@ -73,6 +73,9 @@ export interface Found {
   readonly note: Buffer;
 }
 
+/** As in native/guest/agent/cut-connections.h. */
+const KEPT_CONNECTIONS = { none: 0, private: 1, all: 2 } as const;
+
 /** Values that a guest gets when it continues from a snapshot. */
 export interface GuestIdentity {
   readonly epochMs: number;
@@ -81,8 +84,8 @@ export interface GuestIdentity {
   readonly hostName: string;
   /** A user has given the host name, which then replaces a name that a program has set. */
   readonly isNameChosen?: boolean;
-  /** Otherwise the agent resets the connections in private networks. */
-  readonly keepsPeers?: boolean;
+  /** The guest's connections that are still open: those in private networks, or all. Default: none. */
+  readonly keptConnections?: keyof typeof KEPT_CONNECTIONS;
   /** Contents of the files that are the sandbox's own, such as `hosts`. */
   readonly files: Readonly<Record<string, string>>;
 }
@@ -389,7 +392,8 @@ export class AgentConnection implements Sender {
     this.#usedAt = this.#deps.clock.monotonic();
     this.takeTraffic();
     this.#renewed = Promise.withResolvers();
-    this.renew(identity);
+    // The guest stays in its VM, so the agent need not search for cut connections.
+    this.renew({ ...identity, keptConnections: "all" });
   }
 
   async #succeedsInTime(awaited: Promise<unknown>): Promise<boolean> {
@@ -485,7 +489,7 @@ export class AgentConnection implements Sender {
       hostName,
       files,
       isNameChosen = false,
-      keepsPeers = false,
+      keptConnections = "none",
     } = identity;
     const seconds = Math.floor(epochMs / 1_000);
     const nanoseconds = Math.round((epochMs - seconds * 1_000) * 1e6);
@@ -495,7 +499,7 @@ export class AgentConnection implements Sender {
       0,
       encode(
         ...[BigInt(seconds), BigInt(nanoseconds), entropy.length, entropy, hostName],
-        ...[pairs.length, ...pairs.flat(), Number(isNameChosen), Number(keepsPeers)],
+        ...[pairs.length, ...pairs.flat(), Number(isNameChosen), KEPT_CONNECTIONS[keptConnections]],
       ),
     );
   }

@@ -46,7 +46,9 @@ export async function warmUp(
   await connection.ready;
   const { offsetMs } = await connection.clockOffset();
   const identity = createIdentity(undefined, subnet, deps);
-  connection.renew({ ...identity, epochMs: identity.epochMs + offsetMs });
+  // The agent rewrites only a file that differs, as some files of each sandbox do.
+  const files = { ...identity.files, hosts: `${identity.files["hosts"]}\n` };
+  connection.renew({ ...identity, files, epochMs: identity.epochMs + offsetMs });
   // A client's first request makes the agent open a socket. Nothing listens on port 0, and the
   // refusal is not awaited, because the guest's firewall may drop it.
   connection.open(REQUEST.dial, 0, 4, 0).drop();

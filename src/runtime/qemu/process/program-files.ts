@@ -19,12 +19,11 @@ export const parseProgramFiles = (maps: string): ProgramFile[] =>
     isDeleted: mark !== undefined,
   }));
 
-function hasDeletedProgram(pid: number): boolean {
+function listProgramFiles(pid: number): ProgramFile[] {
   try {
-    const maps = readFileSync(`/proc/${pid}/maps`, "utf8");
-    return parseProgramFiles(maps).some(({ isDeleted }) => isDeleted);
+    return parseProgramFiles(readFileSync(`/proc/${pid}/maps`, "utf8"));
   } catch {
-    return false;
+    return [];
   }
 }
 
@@ -37,14 +36,29 @@ function readFileId(path: string): string {
   }
 }
 
-/** Call this before a VM starts. The result reports whether a new VM would run other code. */
-export function watchPrograms(program: string): (pid: number) => boolean {
-  // QEMU's mappings show neither the filter and the launcher, nor a link that leads elsewhere now.
-  const paths = [
-    ...SEARCH_PATH.split(":").map((folder) => resolve(folder, program)),
-    ...[findProgram("netfilter"), findProgram("launcher"), "/etc/ld.so.cache"],
-  ];
+/** @returns a test whether one of the files has changed since this call */
+function watchFiles(paths: readonly string[]): () => boolean {
   const readIds = () => paths.map(readFileId).join();
   const before = readIds();
-  return (pid) => readIds() !== before || hasDeletedProgram(pid);
+  return () => readIds() !== before;
+}
+
+function watchMappedPrograms(pid: number): () => boolean {
+  const files = listProgramFiles(pid);
+  if (files.some(({ isDeleted }) => isDeleted)) return () => true;
+  return watchFiles(files.map(({ path }) => path));
+}
+
+/**
+ * Call this before a VM starts. The result reports whether a new VM would run other code. Only its
+ * first call reads the VM's mappings, which takes milliseconds with a memory layer.
+ */
+export function watchPrograms(program: string): (pid: number) => boolean {
+  // QEMU's mappings show neither the filter and the launcher, nor a link that leads elsewhere now.
+  const hasUnmappedChanged = watchFiles([
+    ...SEARCH_PATH.split(":").map((folder) => resolve(folder, program)),
+    ...[findProgram("netfilter"), findProgram("launcher"), "/etc/ld.so.cache"],
+  ]);
+  let hasMappedChanged: (() => boolean) | undefined;
+  return (pid) => hasUnmappedChanged() || (hasMappedChanged ??= watchMappedPrograms(pid))();
 }

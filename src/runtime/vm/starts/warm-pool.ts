@@ -202,6 +202,11 @@ export class WarmPool {
     group.missing--;
     const vm = group
       .start(dir, ending.signal)
+      .then((started) => {
+        // The first check is slow, and no start waits for it yet.
+        started.vm.process.isOutdated();
+        return started;
+      })
       .catch((error: unknown) => {
         if (ending.signal.aborted) return undefined;
         this.#deps.log.warn("a VM could not be started for the pool", { err: error });
