@@ -5,6 +5,8 @@ import { createServer, type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { untilPoolIsIdle } from "../../src/cli/host-check/processes.ts";
 import { Client, type Sandbox } from "../../src/client/library/index.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
@@ -121,6 +123,27 @@ test("a restore keeps a guest's own names, and resets the connections that it ha
       (await shell(sandbox, "cat /tmp/end")).includes("reset by peer"),
     );
   });
+});
+
+test("a template's program learns that its connection is cut, also in a warm VM", async () => {
+  const dir = await mkdtemp(join(tmpdir(), "tc-image-"));
+  onTestFinished(() => rm(dir, { recursive: true }));
+  const script = `nc 10.0.2.2 ${port} -e sh -c 'cat 2> /tmp/end'; sleep 600`;
+  const before = connections.length;
+  const { job_id, template_id } = await daemon.submit({
+    source_image_ref: (await assembleDemoImage(dir)).reference,
+    writable_layer_size: "64Mi",
+    container_overrides: { resources: { mem: "128Mi" }, command: ["/bin/sh", "-c", script] },
+  });
+  expect(await daemon.ended(job_id)).toMatchObject({ status: "READY" });
+  expect(connections.length).toBe(before + 1);
+  for (const way of ["new VM", "warm VM"]) {
+    const sandbox = await client.run(template_id);
+    await waitFor(`a reset in a ${way}`, async () =>
+      (await shell(sandbox, "cat /tmp/end")).includes("reset by peer"),
+    );
+    await untilPoolIsIdle({ dataDir: daemon.dataDir });
+  }
 });
 
 test("a fork gets its own name beside the lines that its guest has added", async () => {

@@ -67,7 +67,9 @@ static struct end read_end(const char **text) {
   return end;
 }
 
-static void probe_connections(const char *table) {
+typedef void on_socket(struct end own, struct end peer, int state);
+
+static void read_table(const char *table, on_socket *visit) {
   int fd = openat(proc_fd, table, O_RDONLY | O_CLOEXEC);
   FILE *file = fd < 0 ? 0 : fdopen(fd, "r");
   if (!file) return (void)close(fd);
@@ -76,13 +78,28 @@ static void probe_connections(const char *table) {
     if (!at) continue;
     at += 2;
     struct end own = read_end(&at), peer = read_end(&at);
-    int state = read_hex(&at, 2);
-    /* In the other states a socket repeats a segment by itself, or has read all that will come. */
-    if (state != TCP_ESTABLISHED && state != TCP_FIN_WAIT2) continue;
-    if (memcmp(&own.address, &peer.address, sizeof own.address)) inject(peer, own, TH_SYN, 0);
+    visit(own, peer, read_hex(&at, 2));
   }
   fclose(file);
 }
+
+static void read_sockets(on_socket *visit) { read_table("net/tcp", visit), read_table("net/tcp6", visit); }
+
+static void probe(struct end own, struct end peer, int state) {
+  /* In the other states a socket repeats a segment by itself, or has read all that will come. */
+  if (state != TCP_ESTABLISHED && state != TCP_FIN_WAIT2) return;
+  if (memcmp(&own.address, &peer.address, sizeof own.address)) inject(peer, own, TH_SYN, 0);
+}
+
+int is_unconnected;
+
+/* The kernel may still complete a handshake that has begun. */
+static void note_socket(struct end own, struct end peer, int state) {
+  (void)own, (void)peer;
+  if (state != TCP_LISTEN && state != TCP_TIME_WAIT) is_unconnected = 0;
+}
+
+void check_connections(void) { is_unconnected = 1, read_sockets(note_socket); }
 
 /* Responds in the place of the peers, who have never seen this copy of the guest. */
 static void reset_private_connections(void) {
@@ -97,6 +114,6 @@ static void reset_private_connections(void) {
 }
 
 void reset_cut_connections(enum kept_connections kept) {
-  probe_connections("net/tcp"), probe_connections("net/tcp6");
+  read_sockets(probe);
   if (kept == KEEPS_NONE) reset_private_connections();
 }

@@ -7,6 +7,7 @@
  */
 #define _GNU_SOURCE
 #include "../mounts.h"
+#include "cut-connections.h"
 #include "descriptors.h"
 #include "environment.h"
 #include "helpers.h"
@@ -36,11 +37,12 @@ enum { START_LIMIT_S = 3 };
 /* The holders share the agent's memory and descriptors. The agent only waits meanwhile. */
 enum { PREPARING, STARTING, HOLDING, OVER };
 static _Atomic int phase, missing;
-static uint32_t request_id, limit_ms;
+static uint32_t request_id, limit_ms, checks_connections;
 
 void request_hold(uint32_t id, struct reader from) {
   request_id = id;
   limit_ms = read_u32(&from);
+  checks_connections = read_u32(&from);
 }
 
 void cancel_hold(void) { request_id = 0; }
@@ -70,11 +72,13 @@ static void lead(void) {
   char throttle[16];
   read_at(proc_fd, THROTTLE, throttle, sizeof throttle);
   write_at(proc_fd, THROTTLE, "-1");
+  if (checks_connections) check_connections();
   send_number(DONE, request_id, 0);
   struct reader renewal = {0, 0};
   long left = limit_ms, last = now_ms();
   do link_write();
   while (!link_peek(RENEW, RENEW_ENTROPY_END, &renewal) && spin(&left, &last));
+  if (!renewal.at) is_unconnected = 0;
   reseed(&renewal);
   set_phase(OVER);
   write_at(proc_fd, THROTTLE, throttle);

@@ -51,7 +51,8 @@ void renew(struct reader from) {
   enum kept_connections kept = read_u32(&from);
   send_frame(DONE, 0, 0, 0);
   /* Without a time, the guest has only been saved, and keeps running. */
-  if (is_in_guest && now.tv_sec > 0 && kept != KEEPS_ALL) link_write(), reset_cut_connections(kept);
+  if (is_in_guest && now.tv_sec > 0 && kept != KEEPS_ALL && !is_unconnected) link_write(), reset_cut_connections(kept);
+  is_unconnected = 0;
 }
 
 void tell_time(uint32_t id) {

@@ -315,10 +315,13 @@ export class AgentConnection implements Sender {
   /**
    * Asks the agent to keep the guest's programs from running. It reads nothing but a renewal then,
    * so further frames wait for `releasePrograms`.
+   * @param checksConnections lengthens the hold, but spares the copies of a guest without connections
+   * the search for cut connections
    * @returns the stream that ends with the agent's response
    */
-  holdPrograms(limitMs: number): GuestStream {
-    const stream = this.#sendAhead(() => this.probe(() => this.open(REQUEST.hold, limitMs)));
+  holdPrograms(limitMs: number, checksConnections = false): GuestStream {
+    const open = () => this.open(REQUEST.hold, limitMs, Number(checksConnections));
+    const stream = this.#sendAhead(() => this.probe(open));
     this.#deferred = [];
     this.#deferredBytes = 0;
     return stream;

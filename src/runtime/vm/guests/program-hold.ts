@@ -27,6 +27,8 @@ interface HeldGuest {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  /** Nobody waits for this guest, but starts wait for each of its copies. */
+  readonly isForTemplate?: boolean;
 }
 
 export class ProgramHold implements SaveHold {
@@ -59,7 +61,7 @@ export class ProgramHold implements SaveHold {
     if (!connection.isOpen) return this.#fail("the connection to its agent was lost");
     const { clock } = this.#guest;
     this.#requestedAt = clock.monotonic();
-    const stream = connection.holdPrograms(LIMIT_MS);
+    const stream = connection.holdPrograms(LIMIT_MS, this.#guest.isForTemplate);
     const timer = clock.after(SUSPEND_MS, () => stream.drop());
     const end = await stream.over;
     timer.cancel();

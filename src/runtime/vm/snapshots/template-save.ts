@@ -102,7 +102,7 @@ export async function saveReadyGuest(
     // The guest of a base snapshot has no programs.
     const connect = () => Promise.resolve(following.connection);
     const hold = new ProgramHold(
-      { ...start, connect },
+      { ...start, connect, isForTemplate: true },
       start.isBase === true ? "none" : "required",
     );
     await hold.prepare(versions.agent_version);
