@@ -15,8 +15,8 @@ import { printRow } from "./table.mjs";
 
 const RELEASE = "1db22f29";
 const LIVE_NODES = 5;
-/** The first voter is the arbiter, and the second voter keeps deposits too. */
-const ROLES = { arbiter: [0], successor: [1], uninvolved: [2], starter: [3, 4] };
+/** The first node is the arbiter. Two of the next three keep the deposits of the last node. */
+const STARTER = 4;
 const STEADY_PER_SECOND = 40;
 /** Longer than a batch of facts, so that a start and its deletion never share a message. */
 const LIFETIME_MS = 2_000;
@@ -37,9 +37,8 @@ async function prepareCluster({ image, closers }, hosts = undefined, main = unde
   let started = 0;
   /** @returns the function that deletes the sandbox */
   const start = async (headers) => {
-    const number = started++;
-    const { call } = daemons[ROLES.starter[number % ROLES.starter.length]];
-    const wanted = { template_id: job.template_id, node: "self", name: `box-${number}` };
+    const { call } = daemons[STARTER];
+    const wanted = { template_id: job.template_id, node: "self", name: `box-${started++}` };
     const { sandbox_id } = await call("POST", "/v1/sandboxes", wanted, headers);
     return () => call("DELETE", `/v1/sandboxes/${sandbox_id}`, undefined, headers);
   };
@@ -106,10 +105,15 @@ async function measure({ daemons, start, readBytes }, { perSecond = undefined, w
   if (count < MIN_SHARE * measuredS * (perSecond ?? 0)) {
     throw new Error(`this machine ran only ${count} sandboxes in ${measuredS} s: is it idle?`);
   }
-  const toMs = (nodes) =>
-    (1_000 * sum(nodes.map((at) => after.seconds[at] - before.seconds[at]))) / nodes.length / count;
+  const [arbiter, ...others] = after.seconds.map(
+    (seconds, at) => (1_000 * (seconds - before.seconds[at])) / count,
+  );
+  const [starter] = others.splice(STARTER - 1, 1);
   return {
-    ...Object.fromEntries(Object.entries(ROLES).map(([role, nodes]) => [role, toMs(nodes)])),
+    arbiter,
+    starter,
+    uninvolved: Math.min(...others),
+    keeper: Math.max(...others),
     kB: (after.bytes - before.bytes) / count / 1_000,
     perSecond: count / measuredS,
   };
@@ -118,7 +122,7 @@ async function measure({ daemons, start, readBytes }, { perSecond = undefined, w
 function compareRoles(load, ours, released) {
   return /** @type {const} */ ([
     ["uninvolved", "An uninvolved node's", 0.2],
-    ["successor", "The second voter's", 0.6],
+    ["keeper", "With deposits, a voter's", 0.6],
     ["arbiter", "The arbiter's", 0.6],
   ]).map(([role, whose, targetMs]) =>
     printRow({
@@ -173,7 +177,7 @@ export async function benchUninvolved() {
       ...compareRoles(`at ${STEADY_PER_SECOND} a second`, ours.steady, released.steady),
       ...compareRoles("at saturation", ours.full, released.full),
       printRow({
-        name: `Sandboxes a second at saturation; each takes ${ours.full["starter"].toFixed(1)} ms of both starting nodes' main threads`,
+        name: `Sandboxes a second at saturation; each takes ${ours.full.starter.toFixed(1)} ms of its own node's main thread`,
         ours: ours.full.perSecond.toFixed(0),
         reference: `${released.full.perSecond.toFixed(0)} in 0.5.0`,
         ratio: ratio.toFixed(2),

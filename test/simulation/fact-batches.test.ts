@@ -99,6 +99,7 @@ it.each([
   ["a chosen id", { sandbox_id: "chosen" }, undefined],
   ["a quota", {}, "limited"],
 ])("lets a sandbox with %s wait, and knows it when its node dies", async (_, request, project) => {
+  cluster = await CountedCluster.start(5);
   const deleted = await startWaiting("limited");
   const id = await start(request, project);
   await cluster.finish(cluster.delete(0, deleted));
@@ -114,7 +115,29 @@ it.each([
   expect(findRemote(id)).toBeUndefined();
 });
 
+it("publishes a named sandbox at once where a deposit would reach all members", async () => {
+  await startWaiting();
+  expect(findRemote(await start({ name: "web" }))?.status).toBe("RUNNING");
+});
+
+it("keeps the name and the quota of a sandbox whose node has died a moment ago", async () => {
+  cluster = await CountedCluster.start(5);
+  const { projects } = cluster.daemon(0).core.services;
+  await cluster.finish(projects.create({ name: "single", max_sandboxes: 1 }, CONTEXT));
+  await startAndDelete(30, [4]);
+  await cluster.finish(cluster.run(4, { name: "web" }, "single"));
+  await cluster.pass(AT_ONCE_MS);
+  expect(findRemote("single/web")).toBeUndefined();
+  cluster.nodes[4]!.crash();
+  const starts = [cluster.run(0, {}, "single"), cluster.run(1, { name: "web" }, "single")];
+  expect(await cluster.finish(Promise.allSettled(starts))).toMatchObject([
+    { reason: { code: "quota_exceeded" } },
+    { reason: { code: "sandbox_already_exists" } },
+  ]);
+});
+
 it("publishes a name's deletion before another node gives out that name", async () => {
+  cluster = await CountedCluster.start(5);
   await startWaiting();
   const first = await start({ name: "web" });
   await cluster.pass(LIMITS.factBatchMs);

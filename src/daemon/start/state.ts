@@ -442,6 +442,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     queues,
     transport,
     members,
+    liveness,
     listArbiters,
     adopt: (...deposits) => cluster.replication.adopt(...deposits),
   });

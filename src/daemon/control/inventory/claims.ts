@@ -34,8 +34,8 @@ export type Claimant = z.infer<typeof claimantSchema>;
 
 /** Time for which another node's claim is remembered, unless its object appears earlier. */
 const GRANTED_MS = 10_000;
-/** Time in which the deletion of an object behind a broken link reaches every member. */
-const RELAY_MS = 1_000;
+/** Time in which the deletion of an object behind a broken link leaves its batch, and reaches every member. */
+const RELAY_MS = LIMITS.factBatchMs + 1_000;
 /** Nothing reports the end of another node's claim, so a waiting request polls. */
 const RETRY = { firstMs: 20, maxMs: 500 };
 
@@ -227,12 +227,13 @@ export class Claims {
   }
 
   /**
-   * Asks the rivals, and each member that anybody names as a claimant. If a claimant is silent, all
-   * members are asked, because each judges for itself whether its objects have expired.
+   * Asks the rivals, and each member that anybody names as a claimant. All members are asked if a
+   * claimant is silent, because each judges for itself whether that node's objects have expired. They
+   * are also asked if a member has only just fallen silent, because two of them have its deposits.
    * `confirmed` are the claimants that have said so themselves.
    */
   async #ask({ keys, send, findRivals }: Claim, unresolved: readonly Claimant[]) {
-    const { members } = this.#deps;
+    const { members, nodes } = this.#deps;
     const rivals = await findRivals?.();
     const confirmed: Claimant[] = [];
     const reported = [...(rivals?.reported ?? [])];
@@ -249,8 +250,10 @@ export class Claims {
     };
     for (;;) {
       const named = [...reported, ...keys.flatMap(this.list), ...unresolved].map(toNodeId);
+      const isUnclear = (nodeId: string) =>
+        named.includes(nodeId) || nodes.get(nodeId)?.healthy === true;
       const wanted =
-        rivals === undefined || named.some((nodeId) => silent.has(nodeId))
+        rivals === undefined || silent.values().some(isUnclear)
           ? members.others()
           : [...rivals.nodes, ...named, ...keys.flatMap(this.#listHomes)];
       const next = [...new Set(wanted)].filter((id) => !asked.has(id) && members.has(id));

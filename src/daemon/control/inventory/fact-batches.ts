@@ -86,8 +86,13 @@ export class FactBatches {
       kind === "refs" && (hasOtherMembers() || this.#waiting.size + this.#writing.size > 0)
         ? this.#put(id, value as RefsFact | undefined)
         : facts.put(kind, id, value, options);
+    // The later version is a deposit. Restating the old value would take the next deposit's version.
+    const restate: Facts["restate"] = async (heard) => {
+      if (heard.kind === "refs" && this.#waiting.has(heard.id)) await this.#writeAll();
+      await facts.restate(heard);
+    };
     // The compiler cannot narrow the type of a fact by the value of `kind`.
-    this.facts = { ...facts, get: get as Facts["get"], put };
+    this.facts = { ...facts, get: get as Facts["get"], put, restate };
   }
 
   /** Writes the waiting facts. If that fails, the next start derives them from the rows. */

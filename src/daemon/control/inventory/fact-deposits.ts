@@ -2,10 +2,11 @@
  * Two voters keep a copy of the facts that wait for their batch. If their node dies before the
  * batch, these voters put the facts into their catalogs, from which all members fetch them.
  * So the inventory of a dead node has each name and each share of a quota, although the other
- * members have got no message for them.
+ * members have got no message for them. Each node has its own pair of voters, without the arbiter,
+ * so that the voters share the work.
  */
 import { z } from "zod";
-import { LIMITS } from "../../../domain/index.ts";
+import { AppError, LIMITS, candidateOrder } from "../../../domain/index.ts";
 import type { Replication } from "../../../gossip/index.ts";
 import type { WorkQueue } from "../../../system/work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -38,10 +39,18 @@ const PROTOCOL = defineProtocol({
       response: z.object({}),
       timeoutMs: LIMITS.factBatchMs,
     },
+    /** Returns the deposits of a node. */
+    list: {
+      request: z.object({ node_id: z.string().max(256) }),
+      response: z.object({ facts: z.array(depositSchema) }),
+      timeoutMs: LIMITS.factBatchMs,
+    },
   },
 });
 
-export interface FactDepositDeps extends NodeDeps<"clock" | "queues" | "transport" | "members"> {
+export interface FactDepositDeps extends NodeDeps<
+  "clock" | "queues" | "transport" | "members" | "liveness"
+> {
   readonly listArbiters: ListArbiters;
   readonly adopt: Replication["adopt"];
 }
@@ -62,13 +71,13 @@ export class FactDeposits {
       isDue: () => this.#kept.size > 0,
       run: async () => {
         const untilMs = clock.monotonic() - KEEP_MS;
-        await Promise.all([...this.#kept.keys()].map((nodeId) => this.adopt(nodeId, untilMs)));
+        await Promise.all([...this.#kept.keys()].map((nodeId) => this.#adopt(nodeId, untilMs)));
         if (this.#kept.size > 0) this.#queue.addAfter(KEEP_MS / 4);
       },
       // A daemon that is killed closes its connections. After a failure, the next run tries again.
       watch: () => [
         transport.onConnection((peer, isConnected) => {
-          if (!isConnected) this.adopt(members.findNode(peer) ?? peer).catch(() => undefined);
+          if (!isConnected) this.#adopt(members.findNode(peer) ?? peer).catch(() => undefined);
         }),
       ],
     });
@@ -77,6 +86,9 @@ export class FactDeposits {
         this.#keep(members.findNode(peer) ?? peer, facts);
         return {};
       },
+      list: ({ node_id }) => ({
+        facts: this.#kept.get(node_id)?.flatMap(({ facts }) => facts) ?? [],
+      }),
     });
   }
 
@@ -87,7 +99,9 @@ export class FactDeposits {
 
   /** @throws AppError peer_unreachable */
   async send(facts: readonly Deposit[]): Promise<void> {
-    await Promise.all(this.#listKeepers().map((to) => this.#client.call(to, "keep", { facts })));
+    const keepers = this.#listKeepers();
+    if (keepers.length === 0) throw new AppError("peer_unreachable", "too few voters are up");
+    await Promise.all(keepers.map((to) => this.#client.call(to, "keep", { facts })));
   }
 
   /** Calls the listener with the ids and names in each deposit. */
@@ -95,11 +109,22 @@ export class FactDeposits {
     this.#listeners.add(listener);
   }
 
+  /** Brings the inventory of a member that has stopped responding up to date. Never rejects. */
+  async collect(nodeId: string): Promise<void> {
+    const { listArbiters, members, liveness, adopt } = this.#deps;
+    // The deposits of a member that counts as dead have long reached all members.
+    if (!liveness.isUp(nodeId)) return;
+    const fetch = async (voter: string) =>
+      adopt(nodeId, "refs", (await this.#client.call(voter, "list", { node_id: nodeId })).facts);
+    const voters = listArbiters().filter((voter) => voter !== nodeId && voter !== members.self);
+    await Promise.allSettled([this.#adopt(nodeId), ...voters.map(fetch)]);
+  }
+
   /**
    * Puts a node's deposits into the catalog, unless their batches have come.
    * @param untilMs later deposits stay; monotonic
    */
-  async adopt(nodeId: string, untilMs = Infinity): Promise<void> {
+  async #adopt(nodeId: string, untilMs = Infinity): Promise<void> {
     const kept = this.#kept.get(nodeId) ?? [];
     const due = new Set(kept.filter(({ atMs }) => atMs <= untilMs));
     if (due.size === 0) return;
@@ -118,10 +143,13 @@ export class FactDeposits {
     for (const { keys } of facts) for (const listener of this.#listeners) listener(keys, nodeId);
   }
 
+  /** Empty if there are too few voters, or if a deposit would reach all members anyway. */
   #listKeepers(): string[] {
-    const { listArbiters, members } = this.#deps;
-    return listArbiters()
-      .filter((nodeId) => nodeId !== members.self)
-      .slice(0, KEEPERS);
+    const { listArbiters, members, liveness } = this.#deps;
+    const able = listArbiters()
+      .slice(1)
+      .filter((nodeId) => nodeId !== members.self && !liveness.isLinkBroken(nodeId));
+    if (able.length < KEEPERS || members.nodes().length <= KEEPERS + 1) return [];
+    return candidateOrder(members.self, able).slice(0, KEEPERS);
   }
 }

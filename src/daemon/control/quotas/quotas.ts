@@ -21,8 +21,6 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { ListArbiters } from "../inventory/arbiters.ts";
-import type { FactDeposits } from "../inventory/fact-deposits.ts";
-import type { Inventory } from "../inventory/inventory.ts";
 import type { RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import {
@@ -30,31 +28,28 @@ import {
   demandedAmounts,
   joinDemands,
   namedResources,
-  reportHoldings,
   type Claim,
   type Demand,
   type WaitingClaim,
 } from "./claims.ts";
-import { sandboxHolding, templateHolding, volumeHolding, type Holding } from "./holdings.ts";
+import { templateHolding, type Holding } from "./holdings.ts";
 import { QuotaArbiter, type QuotaArbiterDeps, type Survey } from "./quota-arbiter.ts";
 import { quotaProtocol, type NodeReport, type Reports } from "./quota-rpc.ts";
+import { askMembers, type SurveyDeps, type SurveyOptions } from "./surveys.ts";
 import type { TemplateSizes } from "./template-sizes.ts";
 
 /** The arbiter waits this long for a member. The nodes with the claims then ask that member again. */
 const ARBITER_WAIT_MS = 1_000;
-/** After the arbiter, its successor is asked, which has the deposits of the arbiter too. */
+/** After the arbiter, its successor is asked, which may still reach the arbiter. */
 const ASKED_ARBITERS = 2;
 
-export interface QuotaDeps extends NodeDeps<
-  "clock" | "hub" | "transport" | "members" | "liveness"
-> {
+export interface QuotaDeps
+  extends SurveyDeps, NodeDeps<"clock" | "hub" | "transport" | "members" | "liveness"> {
   readonly listArbiters: ListArbiters;
-  readonly factDeposits: Pick<FactDeposits, "adopt">;
   readonly projects: QuotaArbiterDeps["projects"] & {
     find(name: string): Quota | undefined;
     read(name: string): Promise<Quota>;
   };
-  readonly inventory: Pick<Inventory, "projectSandboxes" | "projectVolumes">;
   readonly templateSizes: Pick<TemplateSizes, "list">;
   /** Returns undefined until the node has found the sandboxes of its last run. */
   readonly findHoldings: () => OwnHoldings | undefined;
@@ -70,16 +65,6 @@ export interface OwnHoldings {
   measure(project: string): Promise<unknown>;
   /** Removes that much of the project's cached build steps. @returns the freed bytes */
   dropCache(project: string, bytes: number): Promise<number>;
-}
-
-interface SurveyOptions {
-  /** Default: all other members. */
-  readonly nodeIds?: readonly string[];
-  /** The reports of the members that are not asked, or do not respond. */
-  readonly known?: Reports["byNode"];
-  /** Members for which this node has just waited in vain. */
-  readonly silent?: readonly string[];
-  readonly timeoutMs?: number;
 }
 
 export const NO_CLAIM: Claim = { done: () => undefined, cancel: () => undefined };
@@ -402,38 +387,9 @@ export class Quotas {
   }
 
   /** Never rejects. */
-  async #askOthers(project: string, ticket: number, options: SurveyOptions = {}): Promise<Reports> {
-    const { members, factDeposits } = this.#deps;
-    const { nodeIds = members.others(), known, silent = [], ...limit } = options;
+  #askOthers(project: string, ticket: number, options: SurveyOptions = {}): Promise<Reports> {
     // Completing the arbiter's survey is no new survey, because that survey has the claims.
-    if (ticket > 0 && (known?.size ?? 0) === 0) this.#noteSurvey(project, ticket);
-    const byNode = new Map(known);
-    const unanswered: string[] = [];
-    await Promise.all(
-      nodeIds.map(async (nodeId) => {
-        const report = silent.includes(nodeId)
-          ? undefined
-          : await this.#client
-              .call(nodeId, "report", { project, ticket }, limit)
-              .catch(() => undefined);
-        if (report !== undefined) return void byNode.set(nodeId, report);
-        unanswered.push(nodeId);
-        await factDeposits.adopt(nodeId).catch(() => undefined);
-        byNode.set(nodeId, known?.get(nodeId) ?? this.#lastKnown(project, nodeId));
-      }),
-    );
-    return { byNode, unanswered: unanswered.sort() };
-  }
-
-  #lastKnown(project: string, nodeId: string): NodeReport {
-    const { inventory } = this.#deps;
-    const isThere = ({ node_id }: { readonly node_id: string }) => node_id === nodeId;
-    return reportHoldings([
-      ...inventory
-        .projectSandboxes(project)
-        .filter(isThere)
-        .map((sandbox) => sandboxHolding(sandbox)),
-      ...inventory.projectVolumes(project).filter(isThere).map(volumeHolding),
-    ]);
+    if (ticket > 0 && (options.known?.size ?? 0) === 0) this.#noteSurvey(project, ticket);
+    return askMembers(this.#deps, this.#client, { project, ticket }, options);
   }
 }

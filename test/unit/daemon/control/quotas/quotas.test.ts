@@ -62,7 +62,7 @@ function createCluster(listArbiters: Arbiters, quota: Quota, seed = 1) {
         onChange: (listener: Listener) => world.livenessListeners.push(listener),
       },
       hub: { subscribe: (listener: Listener) => world.eventListeners.push(listener) },
-      factDeposits: { adopt: async () => undefined },
+      factDeposits: { collect: async () => undefined },
       transport: {
         handle: (_protocol: string, handler: Handler) => handlers.set(self, handler),
         async request(to: string, _protocol: string, body: Uint8Array) {
