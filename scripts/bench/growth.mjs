@@ -19,6 +19,8 @@ const ROUNDS = 4;
 const PER_ROUND = 15;
 /** Includes the background work that a change causes, most of which waits for half a second. */
 const SETTLE_MS = 800;
+/** A daemon is quiet if its main thread works less than this share of that time. */
+const QUIET = { ms: 3_000, share: 0.04 };
 const MAX_RATIO = 1.5;
 
 async function send(url, method, path, body, token) {
@@ -79,6 +81,16 @@ async function fill(side, kinds) {
   }
 }
 
+/** A start, and the collection of deleted images, would otherwise count for the next kind. */
+function untilQuiet(sides) {
+  const read = () => sides.flatMap(({ daemons }) => daemons.map(({ pid }) => readMainThreadS(pid)));
+  return until("quiet daemons", async () => {
+    const before = read();
+    await sleep(QUIET.ms);
+    return read().every((seconds, at) => 1_000 * (seconds - before[at]) < QUIET.share * QUIET.ms);
+  });
+}
+
 /** @returns the results, and the milliseconds of each node for one item */
 async function measureEach({ daemons }, items, work) {
   const before = daemons.map(({ pid }) => readMainThreadS(pid));
@@ -131,6 +143,7 @@ async function measureGroup({ flags, kinds }) {
     for (const side of sides) await fill(side, kinds);
     const rows = [];
     for (const kind of kinds) {
+      await untilQuiet(sides);
       const rounds = [];
       // Both clusters work at the same time, so that a change of the host's speed affects both.
       while (rounds.length < ROUNDS)
