@@ -67,7 +67,10 @@ export function initializeGuest(
   vm.assignTo(sandboxId);
   if (!supportsConnections(agentVersion))
     return { confirmed: initializeWithoutConnection(vm.process.agent, deps) };
-  const own: GuestIdentity = { ...createIdentity(sandboxId, vm.subnet, deps, guest.options), keptConnections: keepsPeers ? "private" : "none" };
+  const own: GuestIdentity = {
+    ...createIdentity(sandboxId, vm.subnet, deps, guest.options),
+    keptConnections: keepsPeers ? "private" : "none",
+  };
   const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
   return toInitialization(connectGuest(vm, deps, { identity, parked }), guest, deps.clock);
 }
