@@ -155,11 +155,14 @@ test("connections without a token displace each other, and no link", async () =>
   addPort("a", 1);
   addPort("b", 2);
   const early = await openLink("a");
+  // A connection is a link only when the thread has read its token.
+  early.send(packet(1, 1, "linked"));
+  await early.expectReceived("linked");
   const { path } = await forwarder.findAddress("a");
   const silent = Array.from({ length: 300 }, () => connect({ path }).resume());
   await expect.poll(() => silent.filter(({ closed }) => closed)).toHaveLength(44);
   (await openLink("b")).send(packet(2, 1, "late"));
-  await early.expectReceived("late");
+  await early.expectReceived("linked", "late");
   for (const socket of silent) socket.destroy();
 });
 
