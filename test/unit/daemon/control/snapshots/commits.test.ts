@@ -149,7 +149,8 @@ describe("a commit", () => {
     await node.replicas.stop();
     setup.fake.files.delete(join(setup.dir, "templates", `${id}.g1`));
     await crash();
-    await waitFor(() => node.facts.get("replica", id)?.status === "FAILED");
+    // A replica that is being made has the status FAILED too.
+    await waitFor(() => node.facts.get("replica", id)?.phase === "FAILED");
     expect(JSON.stringify(node.facts.get("replica", id))).toContain(`redo ${id} --discard-memory`);
     expect(setup.fake.boots).toEqual([]);
   });
