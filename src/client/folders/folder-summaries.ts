@@ -1,5 +1,5 @@
 /**
- * Describes a folder that the guest has just created, or created a file in. The agent then knows the folder's
+ * Describes a new folder, or the folder of a new file, to the agent. The agent then knows the folder's
  * attributes, and that the next file's name is free, which saves two round trips for each file.
  */
 import { type FSWatcher, readdirSync } from "node:fs";

@@ -23,7 +23,6 @@ import {
   MARK,
   RESPONSE,
   encode,
-  encodeFrame,
   type Frame,
   type Part,
 } from "./frames.ts";
@@ -443,7 +442,7 @@ export class AgentConnection implements Sender {
     if (type !== REQUEST.adjust) this.#traffic.receivedBytes += payload.length;
     this.#transferredBytes += payload.length;
     this.#noteUse(stream);
-    const frame = encodeFrame(type, stream, payload);
+    const frame = encode(payload.length, type, stream, payload);
     if (this.#held !== undefined) return void this.#held.push(frame);
     if (this.#deferred !== undefined) {
       this.#deferredBytes += frame.length;

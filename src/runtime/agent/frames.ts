@@ -90,15 +90,6 @@ export function encode(...parts: readonly Part[]): Buffer {
   );
 }
 
-export function encodeFrame(type: number, stream: number, payload: Uint8Array): Buffer {
-  const frame = Buffer.allocUnsafe(HEAD_BYTES + payload.length);
-  frame.writeUInt32LE(payload.length, 0);
-  frame.writeUInt32LE(type, 4);
-  frame.writeUInt32LE(stream, 8);
-  frame.set(payload, HEAD_BYTES);
-  return frame;
-}
-
 /** A list of texts, as `encode` takes it. */
 export const texts = (list: readonly string[]): readonly Part[] => [list.length, ...list];
 
