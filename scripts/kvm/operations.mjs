@@ -140,12 +140,12 @@ async function operations() {
 
   const { job_id: job } = await callApi("POST", "/v1/templates/commit", { sandbox_id: "sb-first" });
   for (;;) {
-    const { status, error, template_id: made } = await callApi("GET", `/v1/jobs/${job}`);
+    const { status, error_message, template_id: made } = await callApi("GET", `/v1/jobs/${job}`);
     if (status === "READY") {
       assert.equal(await page(await start(made, "sb-made"), "/cgi-bin/note"), "three");
       break;
     }
-    assert.notEqual(status, "FAILED", error);
+    assert.notEqual(status, "FAILED", error_message);
     await sleep(500);
   }
   done("commit");

@@ -22,9 +22,9 @@ export async function syncFolder(path: string): Promise<void> {
   }
 }
 
-/** Flushes a file's bytes, and sets its mode. */
+/** Flushes a file's bytes, and sets its mode. The file may be read-only, as a memory layer is. */
 export async function syncFile(path: string, mode: number): Promise<void> {
-  const file = await open(path, "r+");
+  const file = await open(path, "r");
   try {
     await file.chmod(mode);
     await file.sync();

@@ -53,6 +53,18 @@ test("a guest of `npm start` runs below an XDG_DATA_HOME that is too long for a 
   expect(await run(`templatecenter daemon stop; ls '${base}'/*`)).not.toContain("center.sock");
 });
 
+test("a user's daemon commits a sandbox, although only root may write its memory layer", async () => {
+  await assembleDemoImage(`/proc/${hostPid}/root/home/image`);
+  await root("chmod -R a+rX /home/image");
+  await ann("mkdir -p ~/.cache/templatecenter; cp -r /home/guest ~/.cache/templatecenter");
+  await ann(`${DAEMON} --driver qemu --accelerator ${readRunAccelerator()} --detach`);
+  await ann("templatecenter run -d --name first -m 128m oci:/home/image:demo");
+  await ann("templatecenter exec first sh -c 'echo kept >/dev/shm/note'");
+  await ann("templatecenter tpl commit first --name saved --wait");
+  expect(await ann("templatecenter run --rm saved cat /dev/shm/note")).toMatch(/^kept$/m);
+  await ann("templatecenter daemon stop");
+});
+
 test("commands go to the service until the user's own daemon has run", async () => {
   await root(INSTALL);
   await service(START);
