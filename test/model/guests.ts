@@ -52,7 +52,8 @@ export async function finishProcess(events: AsyncIterable<ProcessEvent>, signal 
   let last: ProcessEvent = {};
   for await (last of events) output += decode(last);
   if (last.error) throw new RequestError(RUN_PROCESS, last.error.code, JSON.stringify(last));
-  if (signal === 0 ? last.exited?.code === 0 : last.exited?.signal === signal) return output;
+  // A process that a signal has ended also has the code 0.
+  if (last.exited?.code === 0 && last.exited.signal === signal) return output;
   throw new Finding("command", `the process ended with ${JSON.stringify(last)}, after: ${output}`);
 }
 
