@@ -1,7 +1,7 @@
 // Images of Debian's unmodified packages. Each is made once, which needs root and debootstrap.
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempDisposableSync, renameSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { openRoot } from "./debian-root.mjs";
@@ -19,7 +19,10 @@ export async function assembleDebianImage(name, packages, setup = "true", suite 
     .digest("hex");
   const dir = join(cache, `${name}-${key.slice(0, 12)}`);
   if (existsSync(dir)) return `oci:${dir}`;
-  const tree = join(cache, `${name}-root`);
+  // Two test files may make the same image at once, so each works in a folder of its own.
+  mkdirSync(cache, { recursive: true });
+  using work = mkdtempDisposableSync(`${dir}.new-`);
+  const [tree, layout] = [join(work.path, "root"), join(work.path, "image")];
   const root = openRoot(tree, suite);
   root.install(packages);
   root.run(setup);
@@ -27,9 +30,11 @@ export async function assembleDebianImage(name, packages, setup = "true", suite 
   const args = ["-c", "--numeric-owner", "--xattrs", ...excludes, "-C", tree, "."];
   const tar = execFileSync("tar", args, { maxBuffer: 2 ** 31 });
   const config = { Cmd: ["sleep", "infinity"] };
-  rmSync(`${dir}.new`, { recursive: true, force: true });
-  await assembleOciLayout(`${dir}.new`, { layers: [{ tar, compression: "none" }], config });
-  renameSync(`${dir}.new`, dir);
-  rmSync(tree, { recursive: true });
+  await assembleOciLayout(layout, { layers: [{ tar, compression: "none" }], config });
+  try {
+    renameSync(layout, dir);
+  } catch (error) {
+    if (error.code !== "ENOTEMPTY") throw error;
+  }
   return `oci:${dir}`;
 }
