@@ -60,16 +60,14 @@ async function createTemplate(name, cpu) {
   });
 }
 
-function assertSettings(
-  { pid },
-  /** @type {{ weight: number, quota?: number | "max" }} */ { weight, quota = "max" },
-) {
+/** The guest's machine has a base's four processors, so the cgroup holds the guest to its size. */
+function assertSettings({ pid }, { weight, quota = 25_000 }) {
   const dir = cgroupOf(pid);
   assert.equal(dirname(dir), VMS);
   const files = ["cpu.weight", "io.weight", "cpu.max", "memory.max", "memory.swap.max", "pids.max"];
   assert.deepEqual(
     files.map((file) => read(dir, file)),
-    [`${weight}`, `default ${weight}`, `${quota} 20000`, `${388 * 1_048_576}`, "0", "129"],
+    [`${weight}`, `default ${weight}`, `${quota} 20000`, `${388 * 1_048_576}`, "0", "132"],
   );
 }
 
