@@ -244,6 +244,7 @@ export * from "./sandbox/wanted.ts";
 export * from "./sandbox/wanted-changes.ts";
 export * from "./sandbox/snapshot.ts";
 export * from "./sandbox/snapshot-copies.ts";
+export * from "./service/api-request.ts";
 export type * from "./service/artifact-service.ts";
 export type * from "./service/bundle-service.ts";
 export type * from "./service/cluster-service.ts";
