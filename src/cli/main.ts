@@ -10,6 +10,7 @@ import type { CliIo } from "../client/api/io.ts";
 import { formatError, unexpectedText } from "./kit/error-text.ts";
 import { catchSignals, openTerminal } from "./kit/terminal.ts";
 import { registerLocal } from "./host/local.ts";
+import { toCommandLine } from "./request-commands/command-line.ts";
 import { runCli } from "./run.ts";
 import { createPrinter } from "../client/api/plain-text.ts";
 import { realClock } from "../system/clock.ts";
@@ -22,7 +23,7 @@ setMaxListeners(1_000);
 const manifest = JSON.parse(
   readFileSync(new URL("../../package.json", import.meta.url), "utf8"),
 ) as { version: string };
-const ports = { clock: realClock, random: realRandom, version: manifest.version };
+const ports = { clock: realClock, random: realRandom, version: manifest.version, toCommandLine };
 const argv = process.argv.slice(2);
 const interrupted = new AbortController();
 // The daemon stops by its own rules; a client command is interrupted.

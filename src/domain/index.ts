@@ -262,6 +262,7 @@ export * from "./template/deletion.ts";
 export * from "./template/holders.ts";
 export * from "./template/image-template.ts";
 export * from "./template/normalize.ts";
+export * from "./template/resource-text.ts";
 export * from "./template/prepared.ts";
 export * from "./template/redaction.ts";
 export * from "./template/redo.ts";

@@ -5,15 +5,14 @@ import {
   type AppError,
   BARE_MEMORY_DETAIL,
   describeFields,
-  durationText,
   fieldName,
-  formatBytes,
   listsProblems,
   parsePointer,
   replaceMentions,
 } from "../../domain/core.ts";
 import { readFieldSources } from "./field-sources.ts";
 import { type InputCandidates, listCandidates } from "./field-flags.ts";
+import { findUnit } from "./field-units.ts";
 
 export interface TypedCommand {
   readonly command: Command;
@@ -85,16 +84,8 @@ function findInput(
   return undefined;
 }
 
-const UNITS: readonly (readonly [field: RegExp, format: (value: number) => string])[] = [
-  [/bytes(_per_s)?$/, formatBytes],
-  [/_mib$/, (mib) => formatBytes(mib * 2 ** 20)],
-  [/_(s|seconds)$/, durationText],
-  [/_millis$/, (millis) => `${millis} millicores`],
-];
-
-/** A field has its unit in its name, but an option takes values such as `2g` or `7d`. */
 function withUnit(detail: string, path: readonly string[]): string {
-  const format = UNITS.find(([field]) => field.test(path.at(-1) ?? ""))?.[1];
+  const format = findUnit(path.at(-1) ?? "")?.describe;
   if (format === undefined) return detail.replace(BARE_MEMORY_DETAIL, "a bare number is MiB");
   return detail.replace(/(?<=^must be at (?:most|least) )\d+$/, (limit) => format(Number(limit)));
 }

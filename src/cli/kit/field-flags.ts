@@ -7,6 +7,8 @@ const GROUPS = new Set([
   ...["container_overrides", "resources", "security_context", "dns_config", "identity"],
 ]);
 
+export const isGroup = (field: string): boolean => GROUPS.has(field);
+
 /**
  * Fields whose option or argument has another name in some command. Otherwise `max_memory_mib` is
  * `--max-memory`, and `labels` is `--label`. Paths are without groups and indexes.
@@ -74,6 +76,7 @@ const INPUTS = new Map<string, readonly string[]>(
     rules: ["http"],
     add_rules: ["add-http"],
     remove: ["remove-rule"],
+    replace_rules: ["clear-http"],
     remove_rules: ["remove-http"],
     proxy: ["set-proxy"],
     method: ["check"],
@@ -102,7 +105,7 @@ function listNames(path: string): string[] {
 /** Lists the candidates for a field, and then those for the field that contains it. */
 export function listCandidates(path: readonly string[]): InputCandidates[] {
   const keys = path.filter((key) => !isIndex(key));
-  while (keys.length > 1 && GROUPS.has(keys[0] ?? "")) keys.shift();
+  while (keys.length > 1 && isGroup(keys[0] ?? "")) keys.shift();
   return [2, 1]
     .filter((length) => length <= keys.length)
     .map((length) => ({

@@ -1,5 +1,5 @@
 /** Parts of a daemon that the process provides. */
-import type { Clock, Log, Random, Tracer } from "../../domain/index.ts";
+import type { Clock, Log, Random, ToCommandLine, Tracer } from "../../domain/index.ts";
 import type { Departure } from "../control/cluster/formation-state.ts";
 import type { ReportDeps } from "../debug/report.ts";
 import type { Bulk } from "../../system/bulk/bulk.ts";
@@ -19,6 +19,8 @@ export interface DaemonDeps {
   readonly bulk: Bulk;
   /** Absent without a cluster secret. */
   readonly restartListener?: RestartListener | undefined;
+  /** The command line provides it. Without it, the page shows no commands beside its forms. */
+  readonly toCommandLine?: ToCommandLine | undefined;
   /** Absent when tracing is off. */
   readonly tracer?: Tracer;
   /** Absent in the simulation. */

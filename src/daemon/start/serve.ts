@@ -10,6 +10,7 @@ import {
   type ErrorCode,
   type Log,
   type Random,
+  type ToCommandLine,
 } from "../../domain/index.ts";
 import { createBulk } from "../../system/bulk/bulk.ts";
 import { skipHoles } from "../../system/bulk/skip-holes.ts";
@@ -35,6 +36,7 @@ export interface ProcessPorts {
   readonly clock: Clock;
   readonly random: Random;
   readonly version: string;
+  readonly toCommandLine?: ToCommandLine;
 }
 
 /**
@@ -45,7 +47,7 @@ export interface ProcessPorts {
 export async function serve(
   readAgain: () => Promise<LoadedConfig>,
   env: NodeJS.ProcessEnv,
-  { clock, random, version }: ProcessPorts,
+  { clock, random, version, toCommandLine }: ProcessPorts,
   recordStart: (dataDir: string) => Promise<void>,
 ): Promise<void> {
   const loaded = await readAgain();
@@ -109,6 +111,7 @@ export async function serve(
       metrics,
       loopLagMs: lag,
       restartListener,
+      toCommandLine,
     });
   };
   let daemon = await begin(config);

@@ -5,7 +5,7 @@ import type { NodeFact } from "../node/node-fact.ts";
 import { containerLimitsSchema } from "../guest/agent/guest-options.ts";
 import type { GuestSize, GuestSpec } from "../guest/driver/runtime-driver.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
-import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
+import { parseCpuMillis, parseMemoryMib } from "../template/resource-text.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
 import { BARE_MEMORY_DETAIL, MIN_GUEST_MEMORY_MIB } from "../base/request-rules.ts";
 

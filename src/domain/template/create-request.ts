@@ -6,7 +6,7 @@ import { architectureField } from "../base/architectures.ts";
 import { toGuestEgress } from "../guest/egress/guest-trust.ts";
 import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
 import { toGuestNetwork } from "../guest/egress/network-rules.ts";
-import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
+import { parseCpuMillis, parseMemoryMib } from "./resource-text.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
 import type { GuestSpec } from "../guest/driver/runtime-driver.ts";
 import type {

@@ -8,6 +8,7 @@ import { CPU_DETAIL, MEMORY_DETAIL, environmentProblems } from "../base/request-
 import { DEFAULT_COPIES, type CreateFromImageRequest } from "../records/request-schema.ts";
 import { closeAllowList } from "../guest/egress/network-change.ts";
 import { networkProblems } from "../guest/egress/network-rules.ts";
+import { parseCpuMillis, parseMemoryMib } from "./resource-text.ts";
 import { securityProblems } from "./ignored-settings.ts";
 import type { FieldProblem } from "../base/errors.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
@@ -94,21 +95,6 @@ function storedSizes({
           },
         }),
   };
-}
-
-/** Converts `2000m`, `2` or `0.5` to thousandths of a core. */
-export function parseCpuMillis(text: string): number | undefined {
-  const match = /^(\d+(?:\.\d+)?)(m?)$/.exec(text.trim());
-  if (match === null) return undefined;
-  const millis = Math.round(Number(match[1]) * (match[2] === "m" ? 1 : 1_000));
-  return millis > 0 && Number.isSafeInteger(millis) ? millis : undefined;
-}
-
-/** Converts `2000Mi`, `2g` or plain bytes to MiB, rounded down. */
-export function parseMemoryMib(text: string): number | undefined {
-  const bytes = /^\d+$/.test(text.trim()) ? Number(text) : parseSizeBytes(text);
-  const mib = bytes === undefined ? 0 : Math.floor(bytes / 1024 ** 2);
-  return mib > 0 && Number.isSafeInteger(mib) ? mib : undefined;
 }
 
 /** CubeSandbox chooses nodes by their type. All our nodes have this one. */
