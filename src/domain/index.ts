@@ -105,6 +105,7 @@ export * from "./guest/compat/machine-compat.ts";
 export * from "./guest/agent/attachment-flow.ts";
 export type * from "./guest/agent/guest-access.ts";
 export * from "./guest/agent/guest-users.ts";
+export * from "./guest/agent/file-names.ts";
 export * from "./guest/agent/links.ts";
 export * from "./guest/commands/main-command.ts";
 export * from "./guest/egress/network-change.ts";

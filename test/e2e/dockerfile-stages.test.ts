@@ -36,12 +36,13 @@ RUN --mount=type=cache,target=/cache cat /cache/file >> /out; ls -A / /src >> /o
 RUN <<EOF
 chown app:app /out
 chmod 640 /out
+echo "not UTF-8" > "/odd-$(printf '\\351')"
 EOF
 
 FROM $BASE
 ENV COLOUR=blue PATH=/opt/bin:$PATH
 VOLUME /data
-COPY --from=build /out /made/
+COPY --from=build /out /odd-* /made/
 COPY --chown=app src /app/
 COPY --chmod=755 <<EOF /opt/bin/hello
 #!/bin/sh
@@ -63,9 +64,10 @@ CMD ["httpd", "-f", "-p", "8080", "-h", "/app"]
   const said = await inSandbox(
     daemon,
     "web",
-    "cat /made/out; ls -ln /made /app | tr -s ' '; hello you; pwd; ls -d /data; ls -A /; id -u",
+    "cat /made/out /made/odd-?; ls -ln /made /app | tr -s ' '; hello you; pwd; ls -d /data; ls -A /; id -u",
   );
   expect(said).toMatch(/^locked\nversion 2\nkept\n/);
+  expect(said).toContain("not UTF-8\n");
   expect(said).toMatch(/-rw-r----- 1 1000 1000 \d+ .* out\n/);
   expect(said).toMatch(/1000 1000 4 .* main.txt\n/);
   expect(said).toContain("hello you from blue\n/home/app\n/data\n");

@@ -152,6 +152,42 @@ test("a copy of the root or of /proc ends, and a copy that is given up leaves no
   await waitFor("its end", async () => !(await sh("busybox ps")).includes(".copy-files"));
 });
 
+test("a name that is not UTF-8 is listed, watched and changed, and no other file in its place", async () => {
+  await sh(`mkdir /names; cd /names; b=$(printf '\\351'); mkdir "d$b"; ln -s "d$b" link
+    for name in "a$b" a%E9 "a$(printf '\\357\\277\\275')"; do printf %s "$name" > "$name"; done`);
+  const byte = "\uFFFD\0E9";
+  const list = async (path: string) => (await box.files.list(path)).map(({ name }) => name);
+  expect(await list("/names")).toEqual(["a%E9", "a\uFFFD", `a${byte}`, `d${byte}`, "link"]);
+  expect(await box.files.info("/names/link")).toMatchObject({ target: `d${byte}` });
+  expect(Buffer.from(await box.files.read(`/names/a${byte}`)).toString("hex")).toBe("61e9");
+
+  const folder = `/names/d${byte}`;
+  const changes = await box.files.watch(folder);
+  const longest = byte.repeat(255);
+  await box.files.write(`${folder}/${longest}`, content);
+  for await (const change of changes) {
+    expect(change.path).toBe(longest);
+    break;
+  }
+  await box.files.rename(`${folder}/${longest}`, `${folder}/${byte}/moved`);
+  const names = (await listArchive(box.files.readStream(folder, { archive: true }))).map(
+    ({ name }) => name.replace(/\/$/, ""),
+  );
+  expect(names).toEqual(["d\xe9", "d\xe9/\xe9", "d\xe9/\xe9/moved"]);
+  await expect(box.files.read(`${folder}/none`)).rejects.toThrow("/names/d\\xE9/none: no such");
+
+  for (const path of ["a%E9", "a%00E9", "a%EF%BF%BD%00e9"]) {
+    const { status } = await daemon.request(
+      "DELETE",
+      `/v1/sandboxes/box/files?path=/names/${path}`,
+    );
+    expect(status, path).toBe(400);
+  }
+  await box.files.delete(`/names/a${byte}`);
+  await box.files.delete(folder);
+  expect(await list("/names")).toEqual(["a%E9", "a\uFFFD", "link"]);
+});
+
 test("cp replaces a file of this machine only when it is whole, and writes through no link", async () => {
   const results = join(dir, "results");
   const [kept, own] = [join(results, "holes"), join(dir, "own")];

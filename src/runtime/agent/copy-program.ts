@@ -1,6 +1,6 @@
 /** Runs native/guest/copy-files, which the host brings along, so that any agent will do. */
 import { createHash } from "node:crypto";
-import { AppError, isAppError } from "../../domain/index.ts";
+import { AppError, decodeFileName, isAppError } from "../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { fileError } from "./errors.ts";
 import { tryOpen, workOn, writeBytes } from "./file-work.ts";
@@ -66,14 +66,15 @@ async function start(connection: AgentConnection, args: readonly string[]): Prom
 
 async function* readOutput(stream: GuestStream, explain: Explain): CopyRun["output"] {
   const output = stream.output();
-  let errors = "";
+  let errorBytes = Buffer.alloc(0);
   let next = await output.next();
   for (; next.done !== true; next = await output.next()) {
     if (next.value.from === "output") yield next.value.bytes;
-    else errors = (errors + next.value.bytes.toString()).slice(0, MAX_ERROR_BYTES);
+    else errorBytes = Buffer.concat([errorBytes, next.value.bytes]).subarray(0, MAX_ERROR_BYTES);
   }
   const { code, signal, error } = next.value;
   if (code === 0 && signal === 0 && error === 0) return;
+  const errors = decodeFileName(errorBytes);
   const [, errno, path = ""] = /^(\d+) (.*)$/s.exec(errors) ?? [];
   if (errno !== undefined) throw explain(Number(errno), path);
   const why = errors.trim() || (signal === 0 ? `exit code ${code}` : `signal ${signal}`);

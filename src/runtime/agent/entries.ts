@@ -1,6 +1,7 @@
 /** Reads the entries of files as the agent writes them (native/guest/agent/files.c). */
 import { posix } from "node:path";
 import type { GuestFile } from "../../domain/index.ts";
+import { splitFileName } from "./frames.ts";
 
 const HEAD_BYTES = 44;
 const PERMISSIONS = 0o7777;
@@ -34,10 +35,10 @@ export function readEntries(bytes: Buffer, folder: string): GuestFile[] {
     if (size <= HEAD_BYTES || at + size > bytes.length) break;
     const mode = bytes.readUInt32LE(at + 4);
     const isLink = (mode & KIND.all) === KIND.link;
-    const texts = bytes.toString("utf8", at + HEAD_BYTES, at + size).split("\0");
-    const [name = "", target = "", ...pairs] = texts;
+    const [name, afterName] = splitFileName(bytes.subarray(at + HEAD_BYTES, at + size));
+    const [target, pairs] = splitFileName(afterName);
     const targetMode = bytes.readUInt32LE(at + 16);
-    const attributes = parseAttributes(pairs);
+    const attributes = parseAttributes(pairs.toString().split("\0"));
     found.push({
       name: posix.basename(name),
       path: posix.join(folder, name),

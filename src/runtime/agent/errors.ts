@@ -1,6 +1,6 @@
 /** Turns the guest's error numbers into messages for users. */
 import { constants } from "node:os";
-import { AppError, INTERRUPTED } from "../../domain/index.ts";
+import { AppError, INTERRUPTED, describeFileName } from "../../domain/index.ts";
 import { GuestError } from "./guest-stream.ts";
 
 const { errno } = constants;
@@ -38,7 +38,8 @@ export const describeErrno = (number: number): string => MESSAGES[number] ?? `er
 export function fileError(path: string, number: number): AppError {
   const isMissing = number === errno.ENOENT || number === errno.ENOTDIR;
   const code = isMissing ? "file_not_found" : "file_failed";
-  return new AppError(code, `${path}: ${describeErrno(number)}`, { meta: { path, errno: number } });
+  const text = `${describeFileName(path)}: ${describeErrno(number)}`;
+  return new AppError(code, text, { meta: { path, errno: number } });
 }
 
 /** Steps of a start that can fail, as the agent counts them. */

@@ -4,7 +4,7 @@
  */
 import { constants } from "node:os";
 import { posix } from "node:path";
-import { AppError, type GuestUser, isAppError } from "../../domain/index.ts";
+import { AppError, type GuestUser, describeFileName, isAppError } from "../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { type CopyRun, runCopyProgram } from "./copy-program.ts";
 import { describeErrno, fileError } from "./errors.ts";
@@ -108,7 +108,7 @@ export async function unpackInGuest(
         ? "a link of the archive leads out of the folder, or to another file system"
         : describeErrno(errno);
     const text = `the archive was not unpacked in ${folder}: ${entry}: ${why}`;
-    return new AppError("file_failed", text, { meta: { errno } });
+    return new AppError("file_failed", describeFileName(text), { meta: { errno } });
   });
   await feedProgram(
     run,
@@ -127,7 +127,7 @@ export async function packInGuest(
   const { stream, output } = await runCopyProgram(connection, args, (errno, entry) => {
     const path = posix.join(folder, entry);
     if (errno !== ENODATA) return fileError(path, errno);
-    return new AppError("file_failed", `${path} has shrunk while it was read`);
+    return new AppError("file_failed", `${describeFileName(path)} has shrunk while it was read`);
   });
   const end = output.return.bind(output);
   // The reader may leave before the end, and a process that is only dropped would continue.

@@ -2,7 +2,7 @@
  * Frames between the host and a guest's agent (native/guest/agent/protocol.h): bytes of payload, type
  * and stream, each 4 bytes, little-endian, then the payload.
  */
-import { AppError } from "../../domain/index.ts";
+import { AppError, decodeFileName, encodeFileName, isFileNameText } from "../../domain/index.ts";
 import { FrameSplitter } from "../../system/frame-splitter.ts";
 
 /**
@@ -71,16 +71,18 @@ export interface Frame {
 /** A payload's part: a number of 4 bytes, one of 8, a text ended by a zero byte, or bytes. */
 export type Part = number | bigint | string | Uint8Array;
 
+/** Any text may be a file's name, because programs get paths as their arguments. */
+function encodeText(text: string): Buffer {
+  if (!text.includes("\0")) return Buffer.from(`${text}\0`);
+  if (isFileNameText(text)) return Buffer.concat([encodeFileName(text), Buffer.of(0)]);
+  throw new AppError("invalid_request", "a name or argument contains a zero byte");
+}
+
 /** @throws AppError invalid_request when a text contains a zero byte */
 export function encode(...parts: readonly Part[]): Buffer {
   return Buffer.concat(
     parts.map((part) => {
-      if (typeof part === "string") {
-        if (part.includes("\0")) {
-          throw new AppError("invalid_request", "a name or argument contains a zero byte");
-        }
-        return Buffer.from(`${part}\0`);
-      }
+      if (typeof part === "string") return encodeText(part);
       if (typeof part === "object") return part;
       const bytes = Buffer.alloc(typeof part === "bigint" ? 8 : 4);
       if (typeof part === "bigint") bytes.writeBigInt64LE(BigInt.asIntN(64, part));
@@ -88,6 +90,12 @@ export function encode(...parts: readonly Part[]): Buffer {
       return bytes;
     }),
   );
+}
+
+/** Reads a file's name that ends at a zero byte. @returns the name, and the bytes after it */
+export function splitFileName(bytes: Buffer): [name: string, rest: Buffer] {
+  const end = bytes.includes(0) ? bytes.indexOf(0) : bytes.length;
+  return [decodeFileName(bytes.subarray(0, end)), bytes.subarray(end + 1)];
 }
 
 /** A list of texts, as `encode` takes it. */

@@ -12,7 +12,7 @@ import {
 } from "../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
-import { REQUEST, encode } from "./frames.ts";
+import { REQUEST, encode, splitFileName } from "./frames.ts";
 import { workOn } from "./file-work.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
@@ -53,7 +53,7 @@ function* reportsIn(bytes: Buffer): Generator<Report> {
   for (let at = 0; at + HEAD_BYTES <= bytes.length;) {
     const end = at + HEAD_BYTES + bytes.readUInt32LE(at + 12);
     if (end > bytes.length) return;
-    const [name = ""] = bytes.toString("utf8", at + HEAD_BYTES, end).split("\0");
+    const [name] = splitFileName(bytes.subarray(at + HEAD_BYTES, end));
     const [mask, cookie] = [bytes.readUInt32LE(at + 4), bytes.readUInt32LE(at + 8)];
     yield { folder: bytes.readInt32LE(at), mask, cookie, name };
     at = end;

@@ -23,7 +23,7 @@ import {
   type ModeChange,
 } from "../../../domain/index.ts";
 import { findOwner, type CopyOwner } from "./build-user.ts";
-import { GuestTree, isMounted, toGuestPath } from "./guest-tree.ts";
+import { GuestTree, fromGuestName, isMounted, toGuestPath } from "./guest-tree.ts";
 
 /** Reads an archive from its beginning, each time. */
 type Open = () => Promise<AsyncIterable<Uint8Array>>;
@@ -113,7 +113,7 @@ async function removeConflicts(
     const next: string[] = [];
     await inParallel(level, async (folder) => {
       for (const { name, type, target } of await access.folders.list(toGuestPath(folder))) {
-        const path = joinPath(folder, toByteString(name));
+        const path = joinPath(folder, fromGuestName(name));
         const kind = placements.get(path)?.kind ?? (parents.has(path) ? "directory" : undefined);
         if (kind === undefined) continue;
         const isFolder = type === "folder" && (kind === "directory" || target === undefined);

@@ -1,11 +1,11 @@
 /** A guest's files as copies see them: by byte strings, and without the guest's own mounts. */
 import {
   baseName,
-  fromByteString,
+  decodeFileName,
+  encodeFileName,
   isAppError,
   joinPath,
   parentPath,
-  toByteString,
   type GuestAccess,
   type GuestFile,
   type SourceNode,
@@ -17,7 +17,11 @@ const MOUNTED = /^(?:(?:proc|sys|dev)(?:\/|$)|etc\/(?:hostname|hosts|resolv\.con
 
 export const isMounted = (path: string): boolean => MOUNTED.test(path);
 
-export const toGuestPath = (path: string): string => `/${fromByteString(path)}`;
+export const toGuestPath = (path: string): string =>
+  `/${decodeFileName(Buffer.from(path, "latin1"))}`;
+
+export const fromGuestName = (name: string): string =>
+  Buffer.from(encodeFileName(name)).toString("latin1");
 
 /** Remembers what it has read, so the guest's files must not change while it is in use. */
 export class GuestTree implements SourceTree {
@@ -46,7 +50,7 @@ export class GuestTree implements SourceTree {
   async stat(path: string): Promise<SourceNode | undefined> {
     const file = await this.file(path);
     if (file === undefined) return undefined;
-    if (file.target !== undefined) return { isFolder: false, target: toByteString(file.target) };
+    if (file.target !== undefined) return { isFolder: false, target: fromGuestName(file.target) };
     return { isFolder: file.type === "folder" };
   }
 
@@ -55,7 +59,7 @@ export class GuestTree implements SourceTree {
     const known = this.#folders.get(folder);
     if (known !== undefined) return known;
     const files = await this.#access.folders.list(toGuestPath(folder));
-    const listed = new Map(files.map((file) => [toByteString(file.name), file]));
+    const listed = new Map(files.map((file) => [fromGuestName(file.name), file]));
     this.#folders.set(folder, listed);
     return listed;
   }

@@ -91,7 +91,11 @@ export const processEventSchema = z.object({
 export type ProcessEvent = z.infer<typeof processEventSchema>;
 
 export const sandboxFileSchema = z.object({
-  name: z.string(),
+  name: z
+    .string()
+    .describe(
+      "as in `path` and `target`, a byte that is not UTF-8 is U+FFFD, NUL and two hexadecimal digits",
+    ),
   path: z.string(),
   type: z.enum(["file", "folder", "other"]).describe("for a symbolic link: the type of its target"),
   size_bytes: z.number(),
