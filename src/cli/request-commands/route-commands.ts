@@ -46,6 +46,8 @@ const RUN_DEFAULTS = { env: {}, labels: {}, node_labels: {}, volumes: [], networ
 /** The command sends a volume either in `volumes` or in `mounts`, and all in the same field. */
 const hasOneVolumeField = ({ volumes, mounts }: Fields) => !(isGiven(volumes) && isGiven(mounts));
 
+const hasValueForHosts = ({ value, hosts }: Fields) => isGiven(value) || hosts === undefined;
+
 /** Of several commands for a route, the first that can send the request is chosen. */
 export const ROUTE_COMMANDS: Readonly<
   Partial<Record<ApiRoute, string | RouteCommand | readonly RouteCommand[]>>
@@ -167,8 +169,9 @@ export const ROUTE_COMMANDS: Readonly<
       line: "secret update {name} --clear-http",
       sends: { replace_rules: true },
       defaults: { rules: [] },
-      accepts: ({ value, hosts }) => isGiven(value) || !hosts,
+      accepts: hasValueForHosts,
     },
+    { line: "secret update {name} --clear-http", sends: { rules: [] }, accepts: hasValueForHosts },
     { line: "secret update {name}", accepts: ({ hosts, rules }) => isGiven(rules) && !hosts },
   ],
   "DELETE /v1/secrets/{name}": "secret delete {name}",

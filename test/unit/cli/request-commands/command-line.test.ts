@@ -294,6 +294,7 @@ test.for<[given: ApiRequest, sent: ApiRequest]>([
   [run({ memory: String(GIB) }), run({ memory: "1024Mi" })],
   [run({ env: {}, volumes: [], network: {}, boot: false }), run()],
   [secret({ replace_rules: true }), secret({ rules: [], replace_rules: true })],
+  [secret({ rules: [] }), secret({ rules: [], replace_rules: true })],
   [redo({ redo_mode: "ALL" }), redo({})],
   [redo({ redo_mode: "NODES", distribution_scope: ["n1"] }), redo({ distribution_scope: ["n1"] })],
   [redo({ redo_mode: "FAILED_ONLY" }), redo({ failed_only: true })],
