@@ -32,7 +32,7 @@ const LAYERS = {
     "formation libp2p",
     "discovery",
   ],
-  ui: ["frame", "models", "fragments", "pages", "live", "routes"],
+  ui: ["frame", "models", "actions", "fragments", "pages", "live", "routes"],
   client: ["api", "dockerfile folders", "sandboxes", "docker-api library mcp"],
   daemon: ["host", "control debug packets", "http", "proxy", "start"],
   "daemon/control": [

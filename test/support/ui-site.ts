@@ -6,6 +6,7 @@ import { createUi } from "../../src/ui/index.ts";
 import type { AuthConfig } from "../../src/daemon/http/kit/ports.ts";
 import { openForm } from "../../src/daemon/http/page/upload-form.ts";
 import { sendBundle } from "../../src/daemon/http/kit/bundle-files.ts";
+import { toCommandLine } from "../../src/cli/request-commands/command-line.ts";
 import { createPageSessions } from "../../src/daemon/http/page/page-sessions.ts";
 import { realClock } from "../../src/system/clock.ts";
 import { realRandom } from "../../src/system/random.ts";
@@ -46,6 +47,7 @@ import {
   withMethods,
 } from "./fake-http-service.ts";
 import { createRevocations } from "../../src/daemon/http/kit/revocations.ts";
+import { createPageApi } from "../../src/daemon/http/page/page-api.ts";
 import { createSandboxApi } from "../../src/daemon/http/page/sandbox-api.ts";
 import {
   createSandboxSockets,
@@ -57,14 +59,25 @@ import { httpFixture } from "./http-app.ts";
 import { compatReads } from "./compat-input.ts";
 import { aSnapshot, fakeSnapshotReads } from "./fake-snapshots.ts";
 
-/** The way to a sandbox's API, over a fake service. */
-export function sandboxDeps({ services }: Pick<FakeService, "services">, guests = fakeGuests()) {
-  const { app } = httpFixture({ services, guests });
-  const sandboxApi = createSandboxApi({ services, fetch: (...call) => app.fetch(...call) });
+/** The page's ways to the real API, over a fake service. */
+export function sandboxDeps(
+  { services }: Pick<FakeService, "services">,
+  guests = fakeGuests(),
+  webhooks?: WebhookService,
+) {
+  const { app } = httpFixture({ services, guests, webhooks });
+  const ownApi = { ...app, services };
+  const sandboxApi = createSandboxApi(ownApi);
   const timed = { clock: realClock, random: realRandom, log: silentLog };
   const revocations = createRevocations({ tokens: [] }, realClock);
   const sandboxSockets = createSandboxSockets({ api: sandboxApi, revocations, ...timed });
-  return { sandboxApi, sandboxSockets };
+  return {
+    api: createPageApi(ownApi),
+    toCommandLine,
+    servicesFor: () => services,
+    sandboxApi,
+    sandboxSockets,
+  };
 }
 
 /** Sessions that need no sign-in. */
@@ -517,7 +530,7 @@ export function createUiApp(
   const swarms = kind === "full" ? aSwarms() : [];
   const sample = withOverview(service, kind, swarms);
   const { webhooks = fakeWebhooks, guests, ...methods } = change(service, sample);
-  const deps = sandboxDeps({ services: withMethods(service.services, methods) }, guests);
+  const deps = sandboxDeps({ services: withMethods(sample, methods) }, guests, webhooks);
   const ui = createUi({
     ...deps,
     services: withMethods(sample, methods),

@@ -33,6 +33,7 @@ import { openForm } from "../http/page/upload-form.ts";
 import { sendBundle } from "../http/kit/bundle-files.ts";
 import { openMemberListener } from "../http/server/member-listener.ts";
 import type { AppDeps, AuditPort, IssuedTokens, TokenCipher } from "../http/kit/ports.ts";
+import { createPageApi } from "../http/page/page-api.ts";
 import { createSandboxApi } from "../http/page/sandbox-api.ts";
 import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
 import { listen, type Listening } from "../http/server/server.ts";
@@ -95,11 +96,13 @@ export async function openListeners(
     issued: core.accessTokens,
   };
   const relay = createRelay(core);
-  const sandboxApi = createSandboxApi({
+  const ownApi: Parameters<typeof createPageApi>[0] = {
     services,
     relay,
     fetch: (request, bindings) => app.fetch(request, bindings),
-  });
+    findPolicy: (method, path) => app.findPolicy(method, path),
+  };
+  const sandboxApi = createSandboxApi(ownApi);
   const revocations = createRevocations(auth, clock);
   const sockets = createSandboxSockets({
     revocations,
@@ -112,6 +115,8 @@ export async function openListeners(
   closing.signal.addEventListener("abort", () => sockets.close());
   const ui = createUi({
     sandboxApi,
+    api: createPageApi(ownApi),
+    toCommandLine: deps.toCommandLine,
     sandboxSockets: sockets,
     services,
     servicesFor: createServicesFor(services),

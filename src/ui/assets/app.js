@@ -1,27 +1,28 @@
-/*
- * Progressive enhancements for pages that also work without script: copy, dialogs, keys, times,
- * live badge.
- */
+/* Enhancements for pages that also work without script: copying, dialogs, keys, times, selections. */
 (() => {
   window.trustedTypes?.createPolicy("default", { createHTML: (text) => text });
   const $ = (selector, from = document) => from.querySelector(selector);
   const $$ = (selector, from = document) => [...from.querySelectorAll(selector)];
   const body = document.body;
 
-  // An opened <details> stays open when its region is replaced.
   htmx.registerExtension("tc", {
-    htmx_before_morph_attr: (element, detail) =>
-      !(detail.attrName === "open" || (detail.attrName === "hidden" && element.dataset.copy)),
+    // A <details> stays as the visitor has left it. Only a refused form opens the group with the error.
+    htmx_before_morph_attr: (element, { attrName, newValue }) =>
+      attrName !== "open" || (newValue !== null && element.closest("#confirm") !== null),
+    // New content is enhanced before it is morphed, so that an unchanged part stays untouched.
+    htmx_before_swap: (_element, { tasks }) => {
+      for (const { fragment } of tasks) enhance(fragment);
+    },
   });
 
+  // prettier-ignore
+  const UNITS = [[86400, "days"], [3600, "h"], [60, "min"], [1, "s"]];
   const relative = (ms) => {
-    const s = Math.floor(ms / 1000);
+    const s = Math.floor(Math.abs(ms) / 1000);
     if (s < 3) return "just now";
-    if (s < 60) return `${s} s ago`;
-    if (s < 3600) return `${Math.floor(s / 60)} min ago`;
-    if (s < 86400) return `${Math.floor(s / 3600)} h ago`;
-    const days = Math.floor(s / 86400);
-    return days === 1 ? "1 day ago" : `${days} days ago`;
+    const [size, unit] = UNITS.find(([size]) => s >= size);
+    const text = `${Math.floor(s / size)} ${unit}`.replace(/^1 days/, "1 day");
+    return ms < 0 ? `in ${text}` : `${text} ago`;
   };
   const two = (n) => String(n).padStart(2, "0");
   const lasting = (ms) => {
@@ -34,27 +35,21 @@
   const put = (element, text) => {
     if (element.textContent !== text) element.textContent = text;
   };
-  const tick = () => {
-    const now = Date.now();
-    for (const e of $$("time[datetime]")) put(e, relative(now - Date.parse(e.dateTime)));
-    for (const e of $$("[data-until]")) put(e, `in ${lasting(Date.parse(e.dataset.until) - now)}`);
-    for (const e of $$("[data-since]")) put(e, lasting(now - Date.parse(e.dataset.since)));
+  // Times count by the node's clock, because the browser's clock may be wrong.
+  const skew = Number(body.dataset.now) - Date.now();
+  const tick = (root = body) => {
+    const now = Date.now() + skew;
+    for (const e of $$("time[datetime]", root)) put(e, relative(now - Date.parse(e.dateTime)));
+    for (const e of $$("[data-until]", root))
+      put(e, `in ${lasting(Date.parse(e.dataset.until) - now)}`);
+    for (const e of $$("[data-since]", root)) put(e, lasting(now - Date.parse(e.dataset.since)));
   };
-  setInterval(tick, 1000);
+  setInterval(() => tick(), 1000);
 
-  // Follow the log until the reader scrolls up; duplicate lines are removed.
+  // Follow the log until the reader scrolls up.
   const log = () => $(".log");
   const toEnd = () => {
     if ($("#follow")?.checked && log()) log().scrollTop = log().scrollHeight;
-  };
-  const tidyLog = () => {
-    let last = -1;
-    for (const line of $$("#log > li")) {
-      const at = Number(line.id.slice(4));
-      if (at <= last) line.remove();
-      else last = at;
-    }
-    toEnd();
   };
   const onScroll = (event) => {
     if (event.target !== log() || !$("#follow")) return;
@@ -64,8 +59,8 @@
   document.addEventListener("scroll", onScroll, true);
 
   // Rows that are cards on a phone name their cells.
-  const nameCells = () => {
-    for (const table of $$("table.rows")) {
+  const nameCells = (root) => {
+    for (const table of $$("table.rows", root)) {
       const heads = $$("thead th", table).map((e) => e.textContent.trim());
       for (const cell of $$("tbody tr:not(.group) td", table)) {
         const name = heads[cell.cellIndex];
@@ -78,12 +73,12 @@
   // and so do sizes with their units.
   const WHOLE = /(\S*-\S+|\b[\d.]+ (?:[KMGT]i)?B\b\S*)/;
   const TEXTS = "h1, .lead, .hint, .err, .confirm li, .attention p, th, td, dd, .cmd, .foot code";
-  const keepNamesWhole = () => {
-    const walker = document.createTreeWalker(body, NodeFilter.SHOW_TEXT);
+  const keepNamesWhole = (root) => {
+    const walker = document.createTreeWalker(root, NodeFilter.SHOW_TEXT);
     const found = [];
     while (walker.nextNode()) {
       const { data, parentElement: parent } = walker.currentNode;
-      if (!/\S-\S|\d (.i)?B\b/.test(data) || !parent.closest(TEXTS)) continue;
+      if (!/\S-\S|\d (.i)?B\b/.test(data) || !parent?.closest(TEXTS)) continue;
       const isOneName = parent.closest("td > code") && !/\s/.test(data);
       if (!isOneName && !parent.closest(".nb, .clip, .name, a, th .sub"))
         found.push(walker.currentNode);
@@ -118,96 +113,26 @@
     showSelection();
   });
 
-  // A form's command follows its inputs, as in models/inputs.ts.
-  const quote = (text) =>
-    /^[\w@%+=:,./-]+$/.test(text)
-      ? text
-      : `'${text.replace(/'+/g, `'"$&"'`)}'`.replace(/^''|''$/g, "");
-  const wordsOf = ({ type, checked, value, dataset: { flag, blank, verbatim } }) => {
-    if (type === "checkbox") return checked ? [flag] : [];
-    const lines = (value.trim() || blank).split(/\s*\n\s*/).filter(Boolean);
-    const texts = lines.map((line) => (verbatim === "" ? line : quote(line)));
-    return texts.flatMap((text) => (flag ? [flag, text] : text));
+  const enhance = (root) => {
+    nameCells(root);
+    tick(root);
+    keepNamesWhole(root);
+    for (const e of $$("button[data-copy], .follow, #selection [hidden]", root)) e.hidden = false;
   };
-  document.addEventListener("input", ({ target: { form } }) => {
-    const box = form && $(":scope > [data-command]", form.parentElement);
-    if (!box) return;
-    const inputs = [...$$("[data-flag]:not([data-flag=''])", form), ...$$("[data-flag='']", form)];
-    const command = [box.dataset.command, ...inputs.flatMap(wordsOf)].join(" ");
-    put($("code", box), command);
-    $("[data-copy]", box).dataset.copy = command;
-    keepNamesWhole();
-  });
-
   const refresh = () => {
-    nameCells();
-    keepNamesWhole();
     showSelection();
-    for (const e of $$("button[data-copy][hidden], .follow[hidden], #selection [hidden]"))
-      e.hidden = false;
-    const state = $("#main [data-title]") ?? $("#main");
-    if (state?.dataset.title) document.title = `${state.dataset.title} · templatecenter`;
-    if (state?.dataset.tone) {
-      const href = `/ui/icon/${state.dataset.tone}.svg`;
-      if ($("link[rel=icon]").getAttribute("href") !== href) $("link[rel=icon]").href = href;
-    }
-    tidyLog();
+    toEnd();
   };
+  document.addEventListener("htmx:after:swap", refresh);
 
-  // The live badge, and a notice when the node cannot be reached.
-  let state = "connecting";
-  let since = Date.now();
-  const badge = $("#live");
-  const labels = { connecting: "Connecting", live: "Live", paused: "Paused", lost: "Reconnecting" };
-  const show = (next) => {
-    if (next !== state) since = Date.now();
-    state = next;
-    if (!badge) return;
-    badge.dataset.state = next;
-    put(badge, labels[next]);
-    badge.setAttribute("aria-pressed", String(next === "paused"));
-    badge.title = next === "paused" ? "Resume live updates (p)" : "Pause live updates (p)";
-    if (next === "live") $("#offline").hidden = true;
-  };
-  const streaming = body.hasAttribute("hx-sse:connect");
-  if (badge && streaming) badge.hidden = false;
-  const reload = () => htmx.trigger(body, "reload-needed");
-  const pause = () => {
-    if (!streaming) return;
-    if (state !== "paused") return show("paused");
-    show("live");
-    reload();
-  };
-  badge?.addEventListener("click", pause);
-  body.addEventListener("htmx:sse:after:connection", () => state !== "paused" && show("live"));
-  const lost = () => state !== "paused" && show("lost");
-  body.addEventListener("htmx:sse:error", lost);
-  body.addEventListener("htmx:sse:close", lost);
-  body.addEventListener("htmx:sse:before:message", (event) => {
-    if (state === "paused") event.preventDefault();
-  });
-  setInterval(() => {
-    if (!streaming || state === "live" || state === "paused" || document.hidden) return;
-    const away = Date.now() - since;
-    if (away > 8000) {
-      const at = new Date(since).toLocaleTimeString();
-      put($("#offline"), `No contact for ${lasting(away)}. What you see is from ${at}.`);
-      $("#offline").hidden = false;
-      reload();
-    }
-  }, 5000);
-
-  // A filter changes the address. A refresh that began before that must not bring the old rows back.
-  body.addEventListener("htmx:config:request", ({ detail: { ctx } }) => {
-    if (ctx.select && !ctx.push) ctx.forQuery = location.search;
-  });
-  body.addEventListener("htmx:before:swap", (event) => {
-    if ((event.detail.ctx.forQuery ?? location.search) !== location.search) event.preventDefault();
-  });
-  body.addEventListener("htmx:after:swap", ({ detail }) => {
-    if (detail.ctx?.push) $("#main").setAttribute("hx-get", location.pathname + location.search);
-    refresh();
-    tick();
+  // A notice tells of an action, and must not stay above a state that has changed since.
+  setTimeout(() => $("#notice")?.remove(), 6000);
+  // htmx shows nothing of a request that gets no response.
+  document.addEventListener("htmx:error", ({ target }) => {
+    if (target.id !== "action" || $("#unanswered")) return;
+    const textContent = "The node has not responded. Check whether it was done, or send it again.";
+    const line = { id: "unanswered", className: "err", role: "alert", textContent };
+    target.prepend(Object.assign(document.createElement("p"), line));
   });
 
   // Confirmations: the same content as their page.
@@ -251,7 +176,7 @@
   const keys = {
     "/": () => $("#filter")?.focus(),
     "?": () => location.assign("/ui/help"),
-    p: pause,
+    p: () => $("#live").click(),
     j: () => step(1),
     k: () => step(-1),
     g: () => (going = true),
@@ -267,6 +192,6 @@
     event.preventDefault();
     run();
   });
+  enhance(body);
   refresh();
-  tick();
 })();

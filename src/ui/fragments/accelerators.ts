@@ -8,7 +8,7 @@ import {
 } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sentence } from "../models/templates.ts";
-import { prose } from "./bits.ts";
+import { prose } from "../frame/bits.ts";
 
 const MAX_NAMES = 5;
 

@@ -2,7 +2,7 @@
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon, type IconName } from "../frame/icons.ts";
 import { type Labels, labelPath, userLabels } from "../models/labels.ts";
-import { selectBox } from "./bits.ts";
+import { selectBox } from "../frame/bits.ts";
 
 /** Takes the width that its table can spare, and cuts the rest. The tooltip has the whole text. */
 export const fitted = (text: string, content: Html | string = text): Html =>

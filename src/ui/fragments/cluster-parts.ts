@@ -27,7 +27,7 @@ import {
   prose,
   statusMark,
   timeAgo,
-} from "./bits.ts";
+} from "../frame/bits.ts";
 import { shareBars } from "./swarm-bars.ts";
 import { table } from "./tables.ts";
 import { andMore } from "./lists.ts";

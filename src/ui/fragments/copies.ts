@@ -1,7 +1,7 @@
 /** Shows the copies of a durable sandbox or of a volume outside its node. */
 import type { VolumeInfo } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
-import { timeAgo } from "./bits.ts";
+import { timeAgo } from "../frame/bits.ts";
 
 export function checkpointText(
   { node_id, checkpoint }: Pick<VolumeInfo, "node_id" | "checkpoint">,

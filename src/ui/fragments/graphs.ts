@@ -4,7 +4,7 @@ import { html, join, nothing, type Html } from "../frame/html.ts";
 import { graphsPath, toGraphs, type Graph, type GraphSubject } from "../models/graphs.ts";
 
 const loads = (path: string): Html =>
-  html`hx-get="${path}" hx-select="#graphs" hx-target="#graphs" hx-swap="outerHTML"`;
+  html`hx-get="${path}" hx-select="#graphs" hx-target="#graphs" hx-swap="outerHTML ignoreTitle:true"`;
 
 /** Loads the graphs after the page, because they need all nodes. Add the extra `graphScript`. */
 export function graphsPlaceholder(subject: GraphSubject): Html {

@@ -2,7 +2,7 @@ import type { ClusterView } from "../../domain/index.ts";
 import { healthItems, type HealthItem } from "../models/cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { html, join, type Html } from "../frame/html.ts";
-import { commandBox, statusMark, tile, timeAgo } from "./bits.ts";
+import { commandBox, statusMark, tile, timeAgo } from "../frame/bits.ts";
 
 const itemTile = (item: HealthItem, now: number): Html =>
   tile(

@@ -5,7 +5,7 @@ import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
 import { status } from "../frame/status.ts";
 import { templateName } from "../models/templates.ts";
-import { statusMark } from "./bits.ts";
+import { statusMark } from "../frame/bits.ts";
 
 /** Up to this many columns, cells contain words. Otherwise they contain first letters. */
 const WORDY = 6;

@@ -1,13 +1,15 @@
 /** The inputs of forms, with their hints and errors. */
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import {
+  isSecretInput,
   placeholderWord,
+  splitLines,
   toCommand,
   type Input,
   type InputProblems,
   type InputValues,
 } from "../models/inputs.ts";
-import { commandBox } from "./bits.ts";
+import { commandBox, prose } from "../frame/bits.ts";
 
 export const selectOptions = (all: readonly (readonly [string, string])[], chosen: string): Html =>
   join(
@@ -18,7 +20,7 @@ export const selectOptions = (all: readonly (readonly [string, string])[], chose
     ),
   );
 
-const idOf = (name: string): string => name.replace(".", "-");
+const idOf = (name: string): string => name.replaceAll(".", "-");
 
 function textControl({ name, options }: Input, state: Html, value: string): Html {
   const list = `l-${idOf(name)}`;
@@ -44,14 +46,19 @@ const commandPart = (input: Input): Html =>
 export const formCommand = (start: string, inputs: readonly Input[], values: InputValues): Html =>
   html`<div data-command="${start}">${commandBox(toCommand(start, inputs, values))}</div>`;
 
-/** A password is never sent back to the browser. */
 function control(input: Input, value: string, described: string, wrong: boolean): Html {
   const state = html`id="f-${idOf(input.name)}" name="${input.name}" aria-describedby="${described}"
   ${wrong ? html`aria-invalid="true"` : nothing}
   ${input.required === true ? html`required` : nothing} ${commandPart(input)}`;
   switch (input.kind ?? "text") {
     case "lines":
-      return html`<textarea ${state} rows="3" spellcheck="false">${value}</textarea>`;
+      return html`<textarea
+        ${state}
+        ${isSecretInput(input) && html`class="secret"`}
+        rows="3"
+        spellcheck="false"
+      >
+${value}</textarea>`;
     case "password":
       return html`<input type="password" ${state} autocomplete="off" />`;
     case "number":
@@ -62,6 +69,22 @@ function control(input: Input, value: string, described: string, wrong: boolean)
       </select>`;
     case "checkbox":
       return html`<input type="checkbox" ${state} ${value === "" ? nothing : html`checked`} />`;
+    case "hidden":
+      return html`<input type="hidden" name="${input.name}" value="${value}" />`;
+    case "choices":
+      return join(
+        (input.options ?? []).map(
+          ([choice, text]) =>
+            html`<label class="pick"
+              ><input
+                type="checkbox"
+                name="${input.name}"
+                value="${choice}"
+                ${splitLines(value).includes(choice) ? html`checked` : nothing}
+              />${text}</label
+            >`,
+        ),
+      );
     case "text":
       return textControl(input, state, value);
   }
@@ -72,11 +95,20 @@ function field(input: Input, values: InputValues, problems: InputProblems): Html
   const problem = problems[input.name];
   const ids = `h-${id}${problem === undefined ? "" : ` e-${id}`}`;
   const label = html`<label for="f-${id}">${input.label}</label>`;
-  const element = control(input, values[input.name] ?? "", ids, problem !== undefined);
+  const value = isSecretInput(input) ? "" : (values[input.name] ?? "");
+  const element = control(input, value, ids, problem !== undefined);
+  if (input.kind === "hidden") return element;
+  const notes = html`<p class="hint" id="h-${id}">${input.hint}</p>
+    ${problem === undefined ? nothing : html`<p class="err" id="e-${id}">${problem}</p>`}`;
+  if (input.kind === "choices") {
+    return html`<fieldset class="field" id="f-${id}" aria-describedby="${ids}">
+      <legend>${input.label}</legend>
+      ${element}${notes}
+    </fieldset>`;
+  }
   return html`<div class="field">
     ${input.kind === "checkbox" ? html`<span class="pick">${element}${label}</span>` : join([label, element])}
-    <p class="hint" id="h-${id}">${input.hint}</p>
-    ${problem === undefined ? nothing : html`<p class="err" id="e-${id}">${problem}</p>`}
+    ${notes}
   </div>`;
 }
 
@@ -103,7 +135,11 @@ export function foldedFields(
   </details>`;
 }
 
-export function problemSummary(inputs: readonly Input[], problems: InputProblems): Html {
+export function problemSummary(
+  inputs: readonly Input[],
+  problems: InputProblems,
+  advice?: string,
+): Html {
   const entries = Object.entries(problems);
   if (entries.length === 0) return nothing;
   const item = ([name, text]: (typeof entries)[number]): Html => {
@@ -113,9 +149,10 @@ export function problemSummary(inputs: readonly Input[], problems: InputProblems
       : html`<li><a href="#f-${idOf(name)}">${label}</a>: ${text}</li>`;
   };
   return html`<div class="problems" role="alert" id="problems">
-    <p><b>Not sent.</b> Correct this and send it again:</p>
+    <p><b>Not done.</b></p>
     <ul>
       ${join(entries.map(item))}
     </ul>
+    ${advice && html`<p><b>What to try</b> ${prose(advice)}</p>`}
   </div>`;
 }

@@ -4,7 +4,7 @@ import { html, nothing, type Html } from "../frame/html.ts";
 import { formatSize, shortDigest, shortJob } from "../frame/format.ts";
 import { sentenceCase, status } from "../frame/status.ts";
 import { jobSentence } from "../models/templates.ts";
-import { confirmLink, copyable, facts, statusMark, timeAgo, warningText } from "./bits.ts";
+import { confirmLink, copyable, facts, statusMark, timeAgo, warningText } from "../frame/bits.ts";
 
 /** Title of the page and of its browser tab. */
 export const jobTitle = (job: JobInfo): string =>

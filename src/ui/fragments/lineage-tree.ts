@@ -4,7 +4,7 @@ import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { buildTrees, type TreeNode } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
-import { statusMark, timeAgo } from "./bits.ts";
+import { statusMark, timeAgo } from "../frame/bits.ts";
 import type { Names } from "../models/names.ts";
 
 const MAX_LISTED = 300;

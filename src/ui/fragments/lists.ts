@@ -1,7 +1,7 @@
-/** What all long lists share: the search, the order, the count, the links to other pages, and refreshes. */
+/** What all long lists share: the search, the order, the count, and the links to other pages. */
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import type { ListPage, Paging } from "../models/paging.ts";
-import { emptyState } from "./bits.ts";
+import { emptyState } from "../frame/bits.ts";
 import { selectOptions } from "./inputs.ts";
 import { type Sorting, withSorting } from "../models/sorting.ts";
 
@@ -39,26 +39,25 @@ export const folded = (form: Html, isFiltered: boolean, title = "Filter and sort
 interface Filter {
   /** Address of the list without a query. */
   readonly action: string;
-  /** Id of the element with the rows. */
-  readonly target: string;
   readonly fields: Html;
   readonly isFiltered: boolean;
   readonly sorting: Sorting;
 }
 
 /** Filter form. With script, it filters while the visitor types. */
-export const filterForm = ({ action, target, fields, isFiltered, sorting }: Filter): Html =>
+export const filterForm = ({ action, fields, isFiltered, sorting }: Filter): Html =>
   folded(
     html`<form
       class="filter"
+      id="filters"
       role="search"
       method="get"
       action="${action}"
       hx-get="${action}"
       hx-trigger="input delay:250ms, submit"
       hx-push-url="true"
-      hx-target="#${target}"
-      hx-select="#${target}"
+      hx-target="#main"
+      hx-select="#main"
       hx-swap="outerMorph"
       hx-sync="this:replace"
     >
@@ -68,19 +67,6 @@ export const filterForm = ({ action, target, fields, isFiltered, sorting }: Filt
     </form>`,
     isFiltered,
   );
-
-/** A part that loads itself again from `path` when the page's stream sends the event. */
-export const block = (id: string, event: string, path: string, content: Html): Html =>
-  html`<div
-    id="${id}"
-    hx-get="${path}"
-    hx-trigger="${event} from:body"
-    hx-select="#${id}"
-    hx-target="#${id}"
-    hx-swap="outerMorph"
-  >
-    ${content}
-  </div>`;
 
 export const noMatch = (action: string, sorting: Sorting): Html =>
   emptyState(
@@ -106,14 +92,12 @@ interface SearchableList {
   /** Shown if the list has no items at all. */
   readonly empty: Html;
   readonly rows: Html;
-  /** The event of the page's stream after which the rows are loaded again. */
-  readonly event?: string;
 }
 
 /** A page of a list, below its search. */
 export function searchableList(
   list: ListPage<unknown>,
-  { id, label, empty, rows, event }: SearchableList,
+  { id, label, empty, rows }: SearchableList,
 ): Html {
   const [action = ""] = list.path.split("?");
   const { text, sorting } = list;
@@ -121,12 +105,10 @@ export function searchableList(
   const content =
     list.items.length > 0 ? paged(list, rows) : isSearch ? noMatch(action, sorting) : empty;
   const fields = searchField("text", label, text);
-  const search = filterForm({ action, target: id, fields, isFiltered: isSearch, sorting });
+  const search = filterForm({ action, fields, isFiltered: isSearch, sorting });
   return join([
     list.items.length > 0 || isSearch ? search : nothing,
-    event === undefined
-      ? html`<div id="${id}">${content}</div>`
-      : block(id, event, list.path, content),
+    html`<div id="${id}">${content}</div>`,
   ]);
 }
 

@@ -4,7 +4,15 @@ import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
 import { nodeSentence, sentence, storageText } from "../models/templates.ts";
 import { acceleratorCell } from "./accelerators.ts";
-import { confirmLink, copyable, facts, prose, statusMark, timeAgo, unusualType } from "./bits.ts";
+import {
+  confirmLink,
+  copyable,
+  facts,
+  prose,
+  statusMark,
+  timeAgo,
+  unusualType,
+} from "../frame/bits.ts";
 
 const disk = (node: NodeFact): Html =>
   html`<meter

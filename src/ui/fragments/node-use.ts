@@ -11,7 +11,7 @@ import { html, nothing, type Html } from "../frame/html.ts";
 import { nodeStatus } from "../frame/status.ts";
 import { formatAmount } from "../models/graphs.ts";
 import { acceleratorCell } from "./accelerators.ts";
-import { statusMark, useMeter } from "./bits.ts";
+import { statusMark, useMeter } from "../frame/bits.ts";
 import { table } from "./tables.ts";
 
 function cell(
@@ -51,7 +51,6 @@ function row(node: NodeFact, { items, unanswered }: NodeUseList): Html {
 
 const HEADS = ["Status", "Node", "Accelerator", "Sandboxes", "Memory", "Processors", "Disk"];
 
-/** Id: `node-use`. */
 export function nodeUse(nodes: readonly NodeFact[], use: NodeUseList): Html {
   const sum =
     use.items.length < 2
@@ -64,14 +63,5 @@ export function nodeUse(nodes: readonly NodeFact[], use: NodeUseList): Html {
           <td></td>
           ${cells(combineUse(use.items, total), "/ui/sandboxes")}
         </tr>`;
-  return html`<div
-    id="node-use"
-    hx-get="/ui/node-use"
-    hx-trigger="every 10s"
-    hx-select="#node-use"
-    hx-target="this"
-    hx-swap="outerMorph"
-  >
-    ${table("Use of the nodes", HEADS, [...nodes.map((node) => row(node, use)), sum])}
-  </div>`;
+  return table("Use of the nodes", HEADS, [...nodes.map((node) => row(node, use)), sum]);
 }

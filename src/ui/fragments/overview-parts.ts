@@ -4,7 +4,7 @@ import { icon } from "../frame/icons.ts";
 import { countsText, sentence, sum } from "../models/templates.ts";
 import { count } from "../frame/format.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox, emptyState, prose, tile, timeAgo } from "./bits.ts";
+import { commandBox, emptyState, prose, tile, timeAgo } from "../frame/bits.ts";
 import type { JobNameLookup } from "./job-row.ts";
 import { andMore } from "./lists.ts";
 import { jobTable, templateTable } from "./tables.ts";

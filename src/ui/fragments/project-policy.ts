@@ -6,7 +6,7 @@ import {
   type ProjectPolicy,
 } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
-import { facts } from "./bits.ts";
+import { facts } from "../frame/bits.ts";
 
 export const policyCard = (policy: ProjectPolicy): Html =>
   html`<section class="card">

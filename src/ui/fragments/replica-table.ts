@@ -2,7 +2,7 @@ import { isActiveJob, type JobInfo } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { replicaViews, type Replicated } from "../models/templates.ts";
-import { confirmLink, emptyState, statusMark } from "./bits.ts";
+import { confirmLink, emptyState, statusMark } from "../frame/bits.ts";
 
 /**
  * Button for a redo on one node. While a job works on the template, it is disabled and names the

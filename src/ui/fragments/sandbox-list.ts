@@ -64,40 +64,14 @@ function sandboxTable(rows: SandboxRows): Html {
 export const sandboxRows = (rows: SandboxRows): Html =>
   html`<div class="boxes">${selectionBar("sandboxes")}${sandboxTable(rows)}</div>`;
 
-export const NEWEST_PATH = "/ui/newest-sandboxes";
-
-/** The overview's part. It also polls, because the measurements change without an event. */
-export function newestSandboxes(
-  page: SandboxPage,
-  rows: RowContext,
-  needsMeasuring: boolean,
-): Html {
+/** The overview's part. */
+export function newestSandboxes(page: SandboxPage, rows: RowContext): Html {
   const isPartial = page.next_token !== undefined;
-  const { summary } = pagingByToken(page, NEWEST_PATH);
-  return html`<section
-    id="newest-sandboxes"
-    class="boxes"
-    hx-get="${NEWEST_PATH}"
-    hx-trigger="sandboxes-changed from:body, every 10s"
-    hx-select="#newest-sandboxes"
-    hx-target="#newest-sandboxes"
-    hx-swap="outerMorph"
-  >
+  const { summary } = pagingByToken(page, "/ui/");
+  return html`<section id="newest-sandboxes" class="boxes">
     <h2>Newest sandboxes</h2>
     ${silentNodes(page)}
-    ${page.items.length === 0 ? html`<p class="dim">There are no sandboxes. <a href="/ui/run">Start one</a></p>` : sandboxTable({ ...rows, boxes: page.items, isPartial })}
+    ${page.items.length === 0 ? html`<p class="dim">There are no sandboxes.</p>` : sandboxTable({ ...rows, boxes: page.items, isPartial })}
     ${isPartial ? html`<p class="sub more">${summary}. <a href="/ui/sandboxes">All sandboxes</a></p>` : nothing}
-    ${needsMeasuring ? loadMeasured("newest-sandboxes", NEWEST_PATH) : nothing}
   </section>`;
 }
-
-/** Loads the element with that id again, from an address that has the measurements. */
-export const loadMeasured = (id: string, path: string): Html =>
-  html`<span
-    hidden
-    hx-get="${path}"
-    hx-trigger="load"
-    hx-select="#${id}"
-    hx-target="#${id}"
-    hx-swap="outerMorph"
-  ></span>`;

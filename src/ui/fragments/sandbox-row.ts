@@ -16,7 +16,7 @@ import {
   sandboxPath,
   type Visit,
 } from "../models/sandboxes.ts";
-import { confirmLink, statusMark, timeAgo } from "./bits.ts";
+import { confirmLink, statusMark, timeAgo } from "../frame/bits.ts";
 import {
   type Notes,
   failureNote,

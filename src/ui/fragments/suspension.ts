@@ -1,7 +1,7 @@
 /** Shows a project's suspension, and the nodes that have yet to follow a suspension or a resume. */
 import type { SuspensionReport } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
-import { facts, timeAgo } from "./bits.ts";
+import { facts, timeAgo } from "../frame/bits.ts";
 
 export function suspensionCard(
   { project: { suspended }, nodes }: SuspensionReport,

@@ -5,7 +5,6 @@ import type { Sorting } from "../models/sorting.ts";
 import { jobRow, type JobNameLookup } from "./job-row.ts";
 import { templateRow } from "./template-row.ts";
 
-/** The link replaces all of `<main>`, because the filter and the live parts hold the order too. */
 function heading(name: string | Html, sorting: Sorting | undefined): Html {
   const link = typeof name === "string" ? sorting?.links.get(name) : undefined;
   if (link === undefined) return html`<th scope="col">${name}</th>`;

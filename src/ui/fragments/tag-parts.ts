@@ -4,7 +4,7 @@ import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { previousTemplateId, taggedText, type FindTemplate } from "../models/tags.ts";
-import { confirmLink, statusMark, timeAgo } from "./bits.ts";
+import { confirmLink, statusMark, timeAgo } from "../frame/bits.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { andMore } from "./lists.ts";
 import { table } from "./tables.ts";

@@ -21,7 +21,7 @@ import {
   timeAgo,
   unusualType,
   warningText,
-} from "./bits.ts";
+} from "../frame/bits.ts";
 import { labelLinks } from "./labels.ts";
 
 /** Title of the page and of its browser tab. */

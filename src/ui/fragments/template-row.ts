@@ -11,7 +11,7 @@ import {
   replicaViews,
   templateName,
 } from "../models/templates.ts";
-import { statusMark, timeAgo } from "./bits.ts";
+import { statusMark, timeAgo } from "../frame/bits.ts";
 import { failureNote, fitted, labelNotes, nameCell, notesCell, ownerNote } from "./cells.ts";
 import { progressBar } from "./job-progress.ts";
 

@@ -1,7 +1,7 @@
 import type { ClusterView } from "../../domain/index.ts";
 import { tokenState } from "../models/cluster.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
-import { confirmLink, statusMark, timeAgo } from "./bits.ts";
+import { confirmLink, statusMark, timeAgo } from "../frame/bits.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { andMore } from "./lists.ts";
 import { table } from "./tables.ts";

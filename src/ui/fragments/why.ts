@@ -7,7 +7,7 @@ import { count, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { nodeStatus, status } from "../frame/status.ts";
 import { notReady, phaseWord } from "../models/templates.ts";
-import { statusMark, timeAgo } from "./bits.ts";
+import { statusMark, timeAgo } from "../frame/bits.ts";
 import { shortList } from "../models/redo.ts";
 import { andMore } from "./lists.ts";
 import { table } from "./tables.ts";

@@ -1,7 +1,4 @@
-/**
- * Loads the pages' scripts and styles once at the start. htmx and its extension are sent as one
- * file, because the extension must be there before htmx processes the body.
- */
+/** Loads the pages' scripts and styles once at the start. */
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -80,8 +77,7 @@ export function loadAssets(roleSheet: string): Assets {
   return {
     script: scriptAsset("app", [
       library("htmx.org/dist/htmx.min.js"),
-      library("htmx.org/dist/ext/hx-sse.min.js"),
-      withoutCommentLines(own("app.js")),
+      ...["app.js", "live.js"].map(own).map(withoutCommentLines),
     ]),
     style: styleAsset("app", [...SHEETS.map(own).map(minifySheet), roleSheet]),
     sandboxScript: scriptAsset("sandbox", [own("sandbox.js")]),

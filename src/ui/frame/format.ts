@@ -42,18 +42,20 @@ export function parseTime(text: string | undefined): number | undefined {
   return Number.isNaN(at) ? undefined : at;
 }
 
-/**
- * `just now`, `12 s ago`, `3 min ago`, `5 h ago`, `2 days ago`. The page's script uses the same
- * words.
- */
+const UNITS = [
+  [86_400, "days"],
+  [3_600, "h"],
+  [60, "min"],
+  [1, "s"],
+] as const;
+
+/** `just now`, `12 s ago`, `5 h ago`, `in 2 days`. The page's script uses the same words. */
 export function relativeTime(now: number, at: number): string {
-  const seconds = Math.floor((now - at) / 1_000);
+  const seconds = Math.floor(Math.abs(now - at) / 1_000);
   if (seconds < 3) return "just now";
-  if (seconds < 60) return `${seconds} s ago`;
-  if (seconds < 3_600) return `${Math.floor(seconds / 60)} min ago`;
-  if (seconds < 86_400) return `${Math.floor(seconds / 3_600)} h ago`;
-  const days = Math.floor(seconds / 86_400);
-  return days === 1 ? "1 day ago" : `${days} days ago`;
+  const [size, unit] = UNITS.find(([size]) => seconds >= size) ?? UNITS[3];
+  const text = `${Math.floor(seconds / size)} ${unit}`.replace(/^1 days/, "1 day");
+  return at > now ? `in ${text}` : `${text} ago`;
 }
 
 /** `2026-11-20 22:51:13 UTC`. */

@@ -4,6 +4,7 @@ import type { Settings } from "./session.ts";
 import { navigation, type Section } from "./navigation.ts";
 import { type Access, isOfProject, signInUrl } from "./access.ts";
 import type { Assets } from "./assets.ts";
+import type { Visitor } from "./visitor.ts";
 import type { Tone } from "./status.ts";
 
 /** Information about the request that every page needs. */
@@ -16,25 +17,24 @@ export interface PageContext {
   readonly submissionKey: () => string;
   readonly settings: Settings;
   readonly access: Access;
+  readonly visitor: Visitor;
   /** Requested address with its query. */
   readonly here: string;
   /** Address of each script and style. */
   readonly assetUrls: Readonly<Record<keyof Assets, string>>;
-  /** Message about the visitor's last action. */
-  readonly notice: string | undefined;
 }
 
 export interface PageView {
   readonly title: string;
   readonly tone: Tone;
   readonly section: Section | "help";
-  /** Address of the page with its query. */
-  readonly path: string;
+  /** Unused. */
+  readonly path?: string;
   /** Address of the same resource in the API. */
   readonly jsonUrl?: string;
   readonly command?: string;
-  /** Address of the page's event stream. Absent on pages without live content. */
-  readonly streamUrl?: string;
+  /** The page is never rendered again, such as a form, which asks about the state that it shows. */
+  readonly isStatic?: boolean;
   /** Without script, a page with running work reloads itself. */
   readonly refresh?: boolean;
   /** Scripts and styles that only this page needs, in the order of their use. */
@@ -43,11 +43,11 @@ export interface PageView {
 }
 
 /** Empty if the daemon needs no token. */
-function visitor({ access, here }: PageContext): Html {
+function sessionLink({ access, here }: PageContext): Html {
   if (!access.required || (access.mayChange && access.name === undefined)) return nothing;
   return access.name === undefined
     ? html`<a class="me" href="${signInUrl(here)}" title="Pages need a token">Sign in</a>`
-    : html`<a class="me" href="/ui/sign-in" title="You are signed in as ${access.name}"
+    : html`<a class="me" id="session" href="/ui/sign-in" title="You are signed in as ${access.name}"
         >Sign out</a
       >`;
 }
@@ -69,70 +69,66 @@ const place = ({ access: { caller }, nodeId }: PageContext): Html =>
       >`
     : html`<a class="me host" href="/ui/" title="Your project">${caller.project}</a>`;
 
-const header = (view: PageView, page: PageContext): Html =>
+const header = (page: PageContext): Html =>
   html`<header class="top">
     <div class="in">
       <a class="brand" href="/ui/">${icon("mark")}<b>templatecenter</b></a>
       <button type="button" class="btn small menu" popovertarget="menu">Menu</button>
-      ${place(page)} ${visitor(page)}
+      ${place(page)} ${sessionLink(page)}
       <button type="button" class="live" id="live" hidden aria-pressed="false">Connecting</button>
-      <noscript><a class="live" href="${view.path}">Refresh</a></noscript>
+      <noscript><a class="live" href="${page.here}">Refresh</a></noscript>
     </div>
   </header>`;
+
+/** The page serves the JSON itself, because the API does not know the page's sessions. */
+const jsonPath = (here: string): string => `${here}${here.includes("?") ? "&" : "?"}format=json`;
 
 const footer = (view: PageView, page: PageContext): Html =>
   html`<footer class="foot">
     <div class="in">
       <span>templatecenter ${page.version} on ${page.nodeId}</span>
-      ${view.jsonUrl === undefined ? nothing : html`<a href="${view.jsonUrl}">JSON</a>`}
+      ${view.jsonUrl === undefined ? nothing : html`<a href="${jsonPath(page.here)}">JSON</a>`}
       ${view.command === undefined ? nothing : html`<code>$ ${view.command}</code>`}
       <span class="push"></span><a href="/ui/help" data-key="h">Settings and help</a>
     </div>
   </footer>`;
 
-/** Only `<main>` is loaded again when a resumed stream has missed too much. */
-function main(view: PageView, page: PageContext): Html {
-  const said =
-    page.notice === undefined ? nothing : html`<p class="notice" role="status">${page.notice}</p>`;
-  return html`<main
+/** The part that a live update replaces. */
+export const main = (view: PageView, page: PageContext): Html =>
+  html`<main
     id="main"
     tabindex="-1"
-    data-title="${view.title}"
+    data-title="${view.title} · templatecenter"
     data-tone="${view.tone}"
-    hx-get="${view.path}"
-    hx-trigger="reload-needed from:body"
-    hx-select="#main"
-    hx-target="#main"
-    hx-swap="outerMorph"
+    data-assets="${listAssets(view, page).join(" ")}"
+    ${view.isStatic === true ? nothing : html`data-live`}
   >
-    ${said}${view.body}
+    ${view.body}
   </main>`;
-}
 
-const stream = (view: PageView): Html =>
-  view.streamUrl === undefined
-    ? nothing
-    : html` hx-sse:connect="${view.streamUrl}" hx-sse:close="stream-full" hx-swap="none"`;
+const listAssets = ({ extras = [] }: PageView, { assetUrls }: PageContext): string[] =>
+  (["style", "script", ...extras] as const).map((name) => assetUrls[name]);
 
 const extra = (url: string): Html =>
   url.endsWith(".css")
     ? html`<link rel="stylesheet" href="${url}" />`
     : html`<script src="${url}" defer></script>`;
 
-/** The complete document. */
-export const layout = (view: PageView, page: PageContext): Html =>
+/** The complete document. @param notice tells of the visitor's last action */
+export const layout = (view: PageView, page: PageContext, notice?: string): Html =>
   html`<!doctype html>
     <html lang="en" data-theme="${page.settings.theme}" data-density="${page.settings.density}">
       <head>
         <meta charset="utf-8" />
         <meta name="viewport" content="width=device-width, initial-scale=1" />
         <meta name="color-scheme" content="light dark" />
-        <meta name="htmx-config" content='{"extensions":"sse,tc","includeIndicatorCSS":false}' />
+        <meta
+          name="htmx-config"
+          content='{"extensions":"tc","includeIndicatorCSS":false,"history":"reload","defaultTimeout":0}'
+        />
         <title>${view.title} · templatecenter</title>
         <link rel="icon" href="/ui/icon/${view.tone}.svg" type="image/svg+xml" />
-        <link rel="stylesheet" href="${page.assetUrls.style}" />
-        <script src="${page.assetUrls.script}" defer></script>
-        ${join((view.extras ?? []).map((name) => extra(page.assetUrls[name])))}
+        ${join(listAssets(view, page).map(extra))}
         ${
           view.refresh === true
             ? html`<noscript><meta http-equiv="refresh" content="5" /></noscript>`
@@ -140,14 +136,16 @@ export const layout = (view: PageView, page: PageContext): Html =>
         }
       </head>
       <body
+        data-now="${page.now}"
         data-shortcuts="${page.settings.shortcuts}"
         data-role="${page.access.name === undefined ? "" : (page.access.caller?.role ?? "")}"
         ${isOfProject(page.access) ? html`data-project` : nothing}
         hx-headers:inherited='{"X-CSRF-Token":"${page.token}"}'
-        ${stream(view)}
+        ${page.visitor.caller.role === undefined ? nothing : html`data-admitted`}
       >
         ${sprite}<a class="skip" href="#main">Skip to content</a>
-        ${header(view, page)}${navigation(view.section, page.access)}${main(view, page)}${footer(view, page)}
+        ${header(page)}${navigation(view.section, page.access)}${main(view, page)}${footer(view, page)}
+        ${notice && html`<p class="notice" id="notice" role="status">${notice}</p>`}
         <dialog id="dialog" aria-labelledby="confirm-title"></dialog>
         <p class="vh" id="announce" role="status"></p>
         <p class="offline" id="offline" role="status" hidden></p>

@@ -10,7 +10,8 @@ import type {
 import { formatSize } from "../frame/format.ts";
 import { snapshotName } from "./snapshots.ts";
 import { status } from "../frame/status.ts";
-import { contentBytes, adviceFor, sentence, templateName } from "./templates.ts";
+import { contentBytes, sentence, templateName } from "./templates.ts";
+import { adviceFor } from "./advice.ts";
 
 export interface Holder {
   readonly nodeId: string;

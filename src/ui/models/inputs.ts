@@ -25,7 +25,7 @@ export type InputValues = Readonly<Partial<Record<string, string>>>;
 /** Errors by the names of their inputs; `form` has an error of the whole form. */
 export type InputProblems = Readonly<Partial<Record<string, string>>>;
 
-interface Format {
+export interface Format {
   /** Undefined if the text is not in this format. */
   readonly read: (text: string) => unknown;
   /** Why a text was refused. */
@@ -37,7 +37,11 @@ export interface Input<Name extends string = string> {
   readonly name: Name;
   readonly label: string;
   readonly hint: string;
-  readonly kind?: "text" | "password" | "number" | "lines" | "select" | "checkbox";
+  /** `choices` has a checkbox for each option, and its text has the ticked values as lines. */
+  readonly kind?:
+    "text" | "password" | "number" | "lines" | "select" | "checkbox" | "choices" | "hidden";
+  /** The text keeps its spaces, and never returns to the browser. Default: for a password. */
+  readonly isSecret?: boolean;
   readonly required?: boolean;
   /** Values with their texts: the choices of a `select`, or suggestions for a text. */
   readonly options?: readonly (readonly [value: string, text: string])[];
@@ -51,7 +55,7 @@ export interface Input<Name extends string = string> {
   readonly isVerbatim?: boolean;
 }
 
-const splitLines = (text: string): string[] =>
+export const splitLines = (text: string): string[] =>
   text
     .split(/\r?\n/)
     .map((line) => line.trim())
@@ -153,14 +157,56 @@ export function exactSize(bytes: number): string {
   return `${bytes / unit}${name}`;
 }
 
-const textIn = (values: InputValues, { name }: Input): string => (values[name] ?? "").trim();
+export const isSecretInput = ({ kind, isSecret }: Input): boolean =>
+  isSecret ?? kind === "password";
 
-function readInput({ kind, format }: Input, text: string): unknown {
-  if (format !== undefined) return format.read(text);
-  return kind === "checkbox" ? true : kind === "lines" ? splitLines(text) : text;
+function textIn(values: InputValues, input: Input): string {
+  // Browsers send each line break as CRLF.
+  const text = (values[input.name] ?? "").replaceAll("\r\n", "\n");
+  return isSecretInput(input) ? text.replace(/\n$/, "") : text.trim();
 }
 
-const pointerTo = ({ name }: Input): string => `/${name.replace(".", "/")}`;
+function readInput(input: Input, text: string): unknown {
+  const { kind, format } = input;
+  if (format !== undefined) return format.read(text);
+  if (kind === "checkbox") return true;
+  return (kind === "lines" || kind === "choices") && !isSecretInput(input)
+    ? splitLines(text)
+    : text;
+}
+
+const pointerTo = ({ name }: Input): string => `/${name.replaceAll(".", "/")}`;
+
+export type Fields = Record<string, unknown>;
+
+function setField(fields: Fields, [key = "", ...rest]: readonly string[], value: unknown): void {
+  if (rest.length === 0) fields[key] = value;
+  else setField((fields[key] ??= {}) as Fields, rest, value);
+}
+
+/**
+ * Reads the fields of the API's request. The API validates them.
+ * @param isDraft a word such as NAME then stands for a required input that is still empty
+ * @throws AppError invalid_request, with each text that is not in its input's format
+ */
+export function readFields(inputs: readonly Input[], values: InputValues, isDraft = false): Fields {
+  const fields: Fields = {};
+  const errors: FieldProblem[] = [];
+  for (const input of inputs) {
+    const text = textIn(values, input);
+    const word = isDraft ? placeholderWord(input) : "";
+    const blank = word ? readInput({ ...input, format: undefined }, word) : input.blank;
+    const value = text === "" ? structuredClone(blank) : readInput(input, text);
+    if (value !== undefined) setField(fields, input.name.split("."), value);
+    else if (text !== "" || input.required === true) {
+      const expected = text === "" ? "must not be blank" : (input.format?.expected ?? "");
+      const detail = typeof expected === "string" ? expected : expected(text);
+      errors.push({ pointer: pointerTo(input), detail });
+    }
+  }
+  if (errors.length === 0) return fields;
+  throw new AppError("invalid_request", "the form has errors", { meta: { errors } });
+}
 
 /** Builds and validates the request. @throws AppError invalid_request, with all errors */
 export function toRequest<T>(inputs: readonly Input[], values: InputValues, schema: ZodType<T>): T {
@@ -190,7 +236,8 @@ export function toProblems(inputs: readonly Input[], error: AppError): InputProb
   const toLabel = (field: string) => inputs.find(({ name }) => name === field)?.label;
   for (const problem of error.meta.errors ?? []) {
     const input = inputs.find((input) => `${problem.pointer}/`.startsWith(`${pointerTo(input)}/`));
-    if (input === undefined) problems["form"] ??= formatProblems([problem]);
+    if (input === undefined || input.kind === "hidden")
+      problems["form"] ??= formatProblems([problem]);
     else problems[input.name] ??= replaceMentions(problem.detail, toLabel);
   }
   return Object.keys(problems).length > 0 ? problems : { form: error.message };

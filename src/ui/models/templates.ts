@@ -7,7 +7,6 @@ import {
   describeReplicaState,
   isInService,
   IMAGE_JOB_PHASES,
-  LOCAL_IMAGE_FORMS,
   durationText,
   isActiveJob,
   nodeCapabilities,
@@ -26,6 +25,7 @@ import type {
   TemplateInfo,
   TemplateWhy,
 } from "../../domain/index.ts";
+import { adviceFor } from "./advice.ts";
 import {
   count,
   formatSize,
@@ -204,7 +204,7 @@ export function jobNext(job: JobInfo): string {
   if (job.status === "FAILED") {
     return job.error_code === "job_cancelled"
       ? "Nothing is left of the job. Submit the image again if you need it."
-      : adviceFor(job.error_code ?? "internal");
+      : (adviceFor(job.error_code ?? "internal") ?? "Correct the cause, then try again.");
   }
   if (job.status === "READY") return AFTER[job.operation] ?? "Run a sandbox from the template.";
   const at = phaseOrdinal(job.phase);
@@ -436,147 +436,3 @@ export const countsText = (counts: Readonly<Record<string, number>>): string =>
 
 export const sum = (counts: Readonly<Record<string, number>>): number =>
   Object.values(counts).reduce((total, number) => total + number, 0);
-
-/* ---- messages -------------------------------------------------------------------------------- */
-
-const NOTICES = {
-  "template-submitted": "Accepted. This page shows the progress of the build.",
-  "redo-submitted": "Accepted. This page shows the progress of the redo.",
-  "snapshot-taken": "The snapshot was taken. The sandbox continues.",
-  "snapshot-goes-on": "Accepted. The list shows the progress.",
-  "snapshot-delivered":
-    "The snapshot was delivered. Sandboxes can now be started from it on these nodes.",
-  "snapshot-delivering": "Accepted. The table of replicas shows the progress.",
-  "snapshot-deleted": "The snapshot was deleted.",
-  "sandbox-rolled-back": "The sandbox was rolled back.",
-  "template-deleted": "The template is being deleted.",
-  "job-cancelled": "The job is being cancelled.",
-  "sandbox-started": "The sandbox was started.",
-  "sandbox-deleted": "The sandbox was deleted.",
-  "files-uploaded": "The upload is complete.",
-  "file-removed": "It was removed.",
-  "node-drained": "The node is drained.",
-  "node-evacuating": "The node is drained, and moves its sandboxes and volumes away.",
-  "garbage-collected": "Everything due was removed. The rest is shown below.",
-  "node-undrained": "The node is no longer drained.",
-  "node-removed": "The node was removed from the cluster.",
-  "losses-acknowledged": "The reports of lost data have ended.",
-  "token-revoked": "The token was revoked.",
-  "compat-scanned": "The nodes have checked their replicas again.",
-  "baseline-adopted": "The versions of the nodes were adopted.",
-  "resnapshot-begun": "Accepted. This page shows the progress.",
-  "resnapshot-resumed": "Continued. The failed replica is tried last.",
-  "retention-applied": "The listed templates were deleted.",
-  "retention-partly-applied": "Some templates could not be deleted and are still shown below.",
-  "bundle-accepted":
-    "The bundle is complete and signed. This page shows the progress of the import.",
-  "bundle-imported": "The bundle was imported.",
-  "bundle-present": "The content of the bundle already existed.",
-  "tag-moved": "The tag was moved.",
-  "tag-rolled-back": "The tag was rolled back.",
-  "tag-deleted": "The tag was deleted. Its templates stay.",
-  "template-renamed": "The name was saved.",
-  "labels-saved": "The labels were saved.",
-  "template-protected": "The protection is on.",
-  "template-unprotected": "The protection is off.",
-  "template-shared": "All projects may now run the template.",
-  "template-unshared": "The template is no longer shared.",
-  "sleep-saved": "Saved. It applies to sandboxes that start from now on.",
-  "volume-created": "The volume was created.",
-  "volume-moved": "The volume was moved.",
-  recovered: "Another node has taken it over.",
-  "copies-saved": "The number of copies was saved.",
-  "volume-resized": "The volume was resized.",
-  "volume-saved": "The snapshot was taken.",
-  "volume-restored": "The volume was rolled back.",
-  "volume-snapshot-deleted": "The snapshot was deleted.",
-  "secret-create": "The secret was created.",
-  "secret-update": "The secret has a new value.",
-  "secret-rules": "The secret has new rules.",
-  "secret-delete": "The secret was deleted.",
-  "network-create": "The network was created.",
-  "network-pause": "The network was paused.",
-  "network-resume": "The network was resumed.",
-  "network-fork": "The network was forked.",
-  "network-delete": "The network was deleted.",
-  "volume-deleted": "The volume was deleted.",
-  "webhook-saved": "The webhook was saved.",
-  "webhook-tested": "The test event was delivered.",
-  "webhook-retried": "The waiting events are being sent.",
-  "webhook-deleted": "The webhook was deleted.",
-  "project-created": "The project was created. Make a token for its users.",
-  "project-saved": "The project was saved.",
-  "project-suspended": "The project is suspended.",
-  "project-resumed": "The project is resumed.",
-  "project-deleted": "The project was deleted.",
-  "selection-done": "Done for all that were selected.",
-  "settings-saved": "Your settings were saved in this browser.",
-} as const;
-export type NoticeCode = keyof typeof NOTICES;
-
-/**
- * Message about the last action after a redirect. Only known codes are accepted, so the text never
- * comes from the URL.
- */
-export const noticeText = (code: string | undefined): string | undefined =>
-  code !== undefined && Object.hasOwn(NOTICES, code) ? NOTICES[code as NoticeCode] : undefined;
-
-const ADVICE: Readonly<Record<string, string>> = {
-  invalid_request: "Correct these fields and send the form again.",
-  invalid_image_reference: `Use the syntax of docker pull, or ${LOCAL_IMAGE_FORMS}.`,
-  image_not_found: "Check the image's name, tag or path: there is no such image.",
-  image_refused: "Build or save the image again. The message names what is wrong with it.",
-  image_too_large: "Use a smaller image or raise the limit in the configuration.",
-  image_platform_missing: "Publish the image for this node's platform.",
-  registry_unauthorized: "Correct the login, which needs no restart, then redo the template.",
-  registry_unavailable: "Try again later, or use a proxy, a mirror or a saved image.",
-  disk_space_low: "Delete unused templates, or add disk space to the node.",
-  driver_unavailable: "The node's page shows what the driver needs.",
-  guest_assets_missing: "Run templatecenter guest install on the node.",
-  guest_boot_failed: "See the log for the guest's last console lines.",
-  guest_probe_failed: "Check the readiness probe's port and path, then submit again.",
-  template_not_found: "It may have been deleted. See the list of templates.",
-  template_in_use: "Stop the sandboxes that run from it first.",
-  template_protected: "End the protection first, on its page.",
-  bundle_invalid: "The file is damaged or not a bundle. Export it again.",
-  bundle_untrusted: "If you trust this key, enter it in the form's trusted keys.",
-  bundle_conflict: "Delete the existing data first, or do not import the bundle.",
-  template_already_exists: "Import it under another id.",
-  artifact_source_missing: "Export it on a node that has the files.",
-  wrong_status: "Wait until it is ready, or check why it is not.",
-  tag_not_found: "It may have been deleted. See the list of tags.",
-  tag_moved: "Check the tag's template, then decide again.",
-  tag_has_no_history: "Promote another template instead.",
-  name_taken: "Choose another name, or move the tag of that name.",
-  template_attempt_in_progress: "Wait for the running job, or cancel it.",
-  template_has_no_ready_replica: "Wait until a replica is ready, or check why none is.",
-  no_failed_template_replicas: "Choose all nodes, or select the nodes.",
-  redo_not_allowed: "Create the template again from its image.",
-  no_template_nodes: "Start a node again, or end a drain. See the list of nodes.",
-  snapshot_not_found: "It may have been deleted. See the list of snapshots.",
-  snapshot_in_use: "Stop the sandboxes that use it first.",
-  snapshot_deleting: "It is being deleted. Choose another one.",
-  snapshot_foreign: "Choose one of the sandbox's own snapshots.",
-  snapshot_operation_in_progress: "Wait until the other operation has ended.",
-  storage_not_writable: "The node's disk is nearly full. See the storage page.",
-  peer_unreachable: "Try again when the node is back, or see the cluster page.",
-  artifact_not_found: "It may have been removed. See the storage page.",
-  job_not_found: "Old jobs are deleted after a while. See the list of jobs.",
-  job_not_active: "The job has already ended.",
-  job_deadline_exceeded: "Check which phase took too long, then submit again.",
-  job_interrupted: "The daemon was restarted. Submit the image again.",
-  sandbox_not_found: "It may have been deleted more than a day ago. See the list of sandboxes.",
-  node_not_found: "See the list of nodes.",
-  no_quorum: "Start the missing voters. The cluster page lists them.",
-  join_token_not_found: "It was revoked, or deleted after it had expired.",
-  not_clustered: "Create a join token. This turns the node into a cluster.",
-  daemon_draining: "The daemon is stopping. Try again when it is back.",
-  unauthorized: "Sign in with the node's token, then send the form again.",
-  too_many_requests: "Wait a minute, then try again.",
-  forbidden: "Reload the page you came from and send the form again.",
-  not_found: "Check the address, or start from the overview.",
-};
-
-/** Advice for an error with that code. */
-export const adviceFor = (code: string): string =>
-  ADVICE[code] ?? "Look for the request id below in the daemon's log, then try again.";

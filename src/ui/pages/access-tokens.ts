@@ -1,14 +1,7 @@
 /** Pages about access tokens: the list, the form, and the only page that shows a token. */
 import { ROLES, ROLE_DESCRIPTIONS } from "../../domain/index.ts";
 import type { AccessTokenView, CreatedAccessToken, Role } from "../../domain/index.ts";
-import {
-  commandBox,
-  confirmLink,
-  copyable,
-  facts,
-  statusMark,
-  timeAgo,
-} from "../fragments/bits.ts";
+import { commandBox, confirmLink, copyable, facts, statusMark, timeAgo } from "../frame/bits.ts";
 import { selectOptions } from "../fragments/inputs.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { html, nothing, type Html } from "../frame/html.ts";

@@ -1,6 +1,6 @@
 import { provenanceText, type ArtifactInfo } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox, copyable, facts, statusMark, timeAgo } from "../fragments/bits.ts";
+import { commandBox, copyable, facts, statusMark, timeAgo } from "../frame/bits.ts";
 import { sizeFacts } from "../fragments/template-head.ts";
 import { lazy } from "../fragments/why.ts";
 import { html, join, type Html } from "../frame/html.ts";

@@ -1,6 +1,6 @@
 /** Page that searches the audit trails of all nodes. */
 import type { AuditEntry, AuditPage, AuditRequest } from "../../domain/index.ts";
-import { timeAgo } from "../fragments/bits.ts";
+import { timeAgo } from "../frame/bits.ts";
 import { table } from "../fragments/tables.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { folded, paged } from "../fragments/lists.ts";

@@ -2,7 +2,7 @@
 import type { CompatPreview } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { previewNotes, previewSentence } from "../models/compat.ts";
-import { commandBox, statusMark } from "../fragments/bits.ts";
+import { commandBox, statusMark } from "../frame/bits.ts";
 import { compatHref } from "../fragments/heat-map.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";

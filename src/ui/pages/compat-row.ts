@@ -1,7 +1,7 @@
 /** Compat of one template: versions on each node, and possible actions. */
 import type { TemplateCompatRow, TemplateNodeCompat } from "../../domain/index.ts";
 import { MEANINGS, adoptPlan, deltaText, resnapshotPlan } from "../models/compat.ts";
-import { confirmLink, emptyState, statusMark } from "../fragments/bits.ts";
+import { confirmLink, emptyState, statusMark } from "../frame/bits.ts";
 import { compatHref, compatLegend } from "../fragments/heat-map.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";

@@ -1,4 +1,5 @@
 /** Compat of the whole cluster: totals, the heat map, and actions. */
+import { paged } from "../fragments/lists.ts";
 import { COMPAT_STATUSES } from "../../domain/index.ts";
 import type {
   CompatStatus,
@@ -8,12 +9,11 @@ import type {
 } from "../../domain/index.ts";
 import { compatSentence, resnapshotSentence, staleText } from "../models/compat.ts";
 import { roughDuration } from "../frame/format.ts";
-import { confirmLink, emptyState, facts, timeAgo, tile } from "../fragments/bits.ts";
+import { confirmLink, emptyState, facts, timeAgo, tile } from "../frame/bits.ts";
 import { compatHref, compatLegend, heatMap } from "../fragments/heat-map.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { upgradeSection, type UpgradeView } from "./compat-preview.ts";
-import { block, paged } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
 
 export interface CompatView {
@@ -36,17 +36,12 @@ export const compatPage = (view: CompatView): Html =>
       </div>
       <div class="acts">${confirmLink("/ui/compat/rescan", "Scan all nodes")}</div>
     </div>
-    ${block(
-      "compat",
-      "compat-changed",
-      view.path,
-      html`${sums(view.matrix.summary)}
-        <section>
-          <h2>Templates by nodes</h2>
-          ${choices(view.status)}${map(view)}
-        </section>
-        ${rolling(view)}`,
-    )}
+    ${sums(view.matrix.summary)}
+    <section>
+      <h2>Templates by nodes</h2>
+      ${choices(view.status)}${map(view)}
+    </section>
+    ${rolling(view)}
     <section class="split">${compatLegend()}${upgradeSection(view.upgrade)}</section>`;
 
 function sums(summary: TemplateCompatMatrix["summary"]): Html {

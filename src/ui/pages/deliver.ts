@@ -1,5 +1,5 @@
 /** Form fields that choose the nodes for a snapshot. */
-import { statusMark } from "../fragments/bits.ts";
+import { statusMark } from "../frame/bits.ts";
 import { html, join, type Html } from "../frame/html.ts";
 import type { NodeChoice } from "../models/redo.ts";
 import { TO_ALL, toField } from "../models/snapshots.ts";

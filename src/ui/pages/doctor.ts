@@ -1,6 +1,6 @@
 /** The findings of `doctor`, the worst first. */
 import type { Finding } from "../../domain/index.ts";
-import { pageHead, prose, statusMark } from "../fragments/bits.ts";
+import { pageHead, prose, statusMark } from "../frame/bits.ts";
 import { table } from "../fragments/tables.ts";
 import { count } from "../frame/format.ts";
 import { html, nothing, type Html } from "../frame/html.ts";

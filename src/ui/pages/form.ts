@@ -1,5 +1,5 @@
 /** A page that consists of one form. */
-import { pageHead, type Crumb } from "../fragments/bits.ts";
+import { pageHead, type Crumb } from "../frame/bits.ts";
 import { foldedFields, formCommand, inputFields, problemSummary } from "../fragments/inputs.ts";
 import { html, join, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";

@@ -1,7 +1,7 @@
 /** Form that imports a bundle. */
 import type { ImportFields } from "../models/bundles.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox } from "../fragments/bits.ts";
+import { commandBox } from "../frame/bits.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
 

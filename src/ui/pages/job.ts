@@ -2,7 +2,7 @@ import type { JobInfo, JobLogPage } from "../../domain/index.ts";
 import { isActiveJob } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox } from "../fragments/bits.ts";
+import { commandBox } from "../frame/bits.ts";
 import { jobFacts, jobHead } from "../fragments/job-head.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
 import { logView } from "../fragments/log-view.ts";

@@ -13,8 +13,8 @@ import type {
 import { html, join, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox, emptyState } from "../fragments/bits.ts";
-import { block, filterForm, noMatch, paged, searchField } from "../fragments/lists.ts";
+import { commandBox, emptyState } from "../frame/bits.ts";
+import { filterForm, noMatch, paged, searchField } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
 import type { JobNameLookup } from "../fragments/job-row.ts";
 import { noTemplates } from "../fragments/overview-parts.ts";
@@ -107,7 +107,6 @@ export function templatesPage(
     </div>
     ${filterForm({
       action: "/ui/templates",
-      target: "templates",
       fields: join([
         searchField("text", "Name, id or image", filter.text),
         searchField("label", "Label: key or key=value", filter.label),
@@ -116,7 +115,7 @@ export function templatesPage(
       isFiltered: filtered,
       sorting,
     })}
-    ${block("templates", "templates-changed", filter.path, content)}`;
+    <div id="templates">${content}</div>`;
 }
 
 export function jobsPage(
@@ -148,10 +147,9 @@ export function jobsPage(
     </div>
     ${filterForm({
       action: "/ui/jobs",
-      target: "jobs",
       fields: join([searchField("text", "Id, template or image", filter.text), states]),
       isFiltered: filtered,
       sorting,
     })}
-    ${block("jobs", "jobs-changed", filter.path, content)}`;
+    <div id="jobs">${content}</div>`;
 }

@@ -41,15 +41,7 @@ export function drainProgress(contents: NodeContents): Html {
       ? ""
       : `${evacuation.is_active ? "Moving" : "The moves have ended"}: ${evacuation.moved} moved, ${formatSize(evacuation.sent_bytes)} sent.`;
   const moving = (evacuation?.moving ?? []).map(({ kind, id }) => `${kind} ${id}`);
-  return html`<section
-    id="drain"
-    class="card"
-    hx-get="/ui/nodes/${node_id}"
-    hx-trigger="every ${evacuation?.is_active === true ? 2 : 10}s"
-    hx-select="#drain"
-    hx-target="this"
-    hx-swap="outerHTML"
-  >
+  return html`<section id="drain" class="card">
     <h2>Drain</h2>
     <p>${state} It has ${contentsSummary(contents)}.</p>
     ${moving.length === 0 ? nothing : html`<p class="lead">Now: ${moving.join(", ")}.</p>`}

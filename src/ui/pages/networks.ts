@@ -5,14 +5,7 @@ import {
   networkKey,
   qualifiedName,
 } from "../../domain/index.ts";
-import {
-  commandBox,
-  confirmLink,
-  emptyState,
-  facts,
-  pageHead,
-  timeAgo,
-} from "../fragments/bits.ts";
+import { commandBox, confirmLink, emptyState, facts, pageHead, timeAgo } from "../frame/bits.ts";
 import { describeLookups } from "../fragments/guest-facts.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { type Html, html, join } from "../frame/html.ts";

@@ -5,7 +5,7 @@ import type { Field, FormProblems, FormValues } from "../frame/form.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { foldedFields, inputFields, problemSummary } from "../fragments/inputs.ts";
 import type { Input } from "../models/inputs.ts";
-import { commandBox } from "../fragments/bits.ts";
+import { commandBox } from "../frame/bits.ts";
 
 const MAIN: readonly Input<Field>[] = [
   {

@@ -4,7 +4,7 @@ import { count } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
 import { nodeCard, nodeFacts } from "../fragments/node-facts.ts";
 import { emulationNotice } from "../fragments/accelerators.ts";
-import { commandBox, emptyState } from "../fragments/bits.ts";
+import { commandBox, emptyState } from "../frame/bits.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { searchableList } from "../fragments/lists.ts";
 import { table } from "../fragments/tables.ts";
@@ -53,7 +53,6 @@ export const nodesPage = (
     ${searchableList(list, {
       id: "nodes",
       label: "Name, driver or version",
-      event: "nodes-changed",
       empty: nothing,
       rows: table(
         "Nodes",

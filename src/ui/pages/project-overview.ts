@@ -2,10 +2,9 @@
 import { html } from "hono/html";
 import type { QuotaStatus, UsageReport, Project } from "../../domain/index.ts";
 import { emulationNotice } from "../fragments/accelerators.ts";
-import { missingNodes } from "../fragments/bits.ts";
+import { missingNodes } from "../frame/bits.ts";
 import { type SandboxRows, sandboxRows } from "../fragments/sandbox-list.ts";
 import type { Html } from "../frame/html.ts";
-import { block } from "../fragments/lists.ts";
 import { limitsTable, usageTable } from "./usage.ts";
 import { policyCard } from "../fragments/project-policy.ts";
 
@@ -37,5 +36,6 @@ export function projectOverviewPage(
         ><a class="btn" href="/ui/templates/new">New template</a>
       </div>
     </div>
-    ${emulationNotice(rows.nodes)}${block("project", "sandboxes-changed", "/ui/", content)}`;
+    ${emulationNotice(rows.nodes)}
+    <div id="project">${content}</div>`;
 }

@@ -16,7 +16,7 @@ import {
   pageHead,
   timeAgo,
   useMeter,
-} from "../fragments/bits.ts";
+} from "../frame/bits.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { table } from "../fragments/tables.ts";
 import { formatSize } from "../frame/format.ts";

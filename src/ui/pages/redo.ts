@@ -1,7 +1,7 @@
 /** Form that chooses the replicas to make again, before the confirmation. */
 import { REDO_MODES } from "../../domain/index.ts";
 import type { RedoMode, TemplateInfo } from "../../domain/index.ts";
-import { statusMark } from "../fragments/bits.ts";
+import { statusMark } from "../frame/bits.ts";
 import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { MODE_LABELS, type NodeChoice, type RedoForm, type TriedPreview } from "../models/redo.ts";

@@ -1,6 +1,6 @@
 /** The log of a sandbox's requests through the proxy. */
 import type { LoggedRequest, SandboxInfo } from "../../domain/index.ts";
-import { emptyState, pageHead, statusMark, timeAgo } from "../fragments/bits.ts";
+import { emptyState, pageHead, statusMark, timeAgo } from "../frame/bits.ts";
 import { selectOptions } from "../fragments/inputs.ts";
 import { filterForm, noMatch, paged, searchField } from "../fragments/lists.ts";
 import { table } from "../fragments/tables.ts";
@@ -89,7 +89,7 @@ export function requestsPage(box: SandboxInfo, list: RequestList, now: number): 
     { sorting },
   );
   const isFiltered = list.text !== "" || list.outcome !== undefined;
-  return html`${head}${filterForm({ action, target: "requests", fields, isFiltered, sorting })}
+  return html`${head}${filterForm({ action, fields, isFiltered, sorting })}
     <div id="requests">
       ${list.items.length === 0 ? noMatch(action, sorting) : paged(list, rows)}
     </div>`;

@@ -4,7 +4,7 @@
  */
 import type { NodeFact, RetentionPolicy, RetentionReport } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox, confirmLink, emptyState, statusMark, timeAgo } from "../fragments/bits.ts";
+import { commandBox, confirmLink, emptyState, statusMark, timeAgo } from "../frame/bits.ts";
 import { table } from "../fragments/tables.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import {

@@ -10,7 +10,7 @@ import { exactSize, type Input } from "../models/inputs.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { TIMES, restEffects, runEffects, timeoutVerb } from "../models/sandbox-timeouts.ts";
 import { hasEnded, sandboxName, sandboxPath, sandboxSentence } from "../models/sandboxes.ts";
-import type { NoticeCode } from "../models/templates.ts";
+import type { NoticeCode } from "../models/notices.ts";
 import type { Confirmation } from "./confirm.ts";
 import { moveBody, targetField } from "./move.ts";
 

@@ -2,7 +2,7 @@
 import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
-import { commandBox, confirmLink, emptyState, timeAgo } from "../fragments/bits.ts";
+import { commandBox, confirmLink, emptyState, timeAgo } from "../frame/bits.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { modeText, parentPath, sandboxName, sandboxPath, within } from "../models/sandboxes.ts";

@@ -1,6 +1,6 @@
 /** The top of a sandbox's pages: its name, status, actions and tabs. */
 import type { NodeFact, SandboxInfo } from "../../domain/index.ts";
-import { confirmLink, statusMark, warningText } from "../fragments/bits.ts";
+import { confirmLink, statusMark, warningText } from "../frame/bits.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { shownStatus } from "../models/sandbox-failures.ts";
 import { findObstacle } from "../models/sandbox-obstacles.ts";
@@ -59,11 +59,7 @@ function tabs({ box, nodes, denial }: SandboxHead, showsFiles: boolean): Html {
 export function sandboxHead(model: SandboxHead, filesTitle?: string): Html {
   const { box } = model;
   const mark = shownStatus(box);
-  return html`<div
-      class="head"
-      data-title="${filesTitle ?? sandboxTitle(box)}"
-      data-tone="${mark.tone}"
-    >
+  return html`<div class="head">
       <div>
         <p class="crumb"><a href="/ui/sandboxes">Sandboxes</a></p>
         <h1>${sandboxName(box)} ${statusMark(mark)}</h1>

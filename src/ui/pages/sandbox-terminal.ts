@@ -1,6 +1,6 @@
 /** The terminal and the log of a sandbox, which assets/sandbox.js connects. */
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { commandBox } from "../fragments/bits.ts";
+import { commandBox } from "../frame/bits.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { hasEnded, sandboxPath } from "../models/sandboxes.ts";
 import type { SandboxHead } from "./sandbox-head.ts";

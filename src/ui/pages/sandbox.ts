@@ -15,7 +15,7 @@ import {
 } from "../../domain/index.ts";
 import { formatDuration, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { commandBox, copyable, facts, timeAgo } from "../fragments/bits.ts";
+import { commandBox, copyable, facts, timeAgo } from "../frame/bits.ts";
 import { checkpointText } from "../fragments/copies.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { listGuestFacts } from "../fragments/guest-facts.ts";
@@ -37,28 +37,16 @@ import { type SandboxHead, sandboxHead } from "./sandbox-head.ts";
 import type { Names } from "../models/names.ts";
 import { sandboxLabels } from "../fragments/labels.ts";
 import { readCompose } from "../models/labels.ts";
-import { secretPath } from "./secrets.ts";
+import { secretPath } from "../actions/secrets.ts";
 
 export interface SandboxModel extends SandboxHead {
   /** Absent if the visitor may not read it, or its node does not respond. */
   readonly config: SandboxConfig | undefined;
+  readonly use: SandboxStats | undefined;
   readonly names: Names;
   readonly visit: Visit;
   readonly now: number;
 }
-
-/** A part that loads itself again when the sandbox changes. */
-const live = (id: string, { box, visit }: SandboxModel, content: Html): Html =>
-  html`<div
-    id="${id}"
-    hx-get="${sandboxPath(box.sandbox_id)}"
-    hx-trigger="sandbox-changed from:body${box.node_id === visit.nodeId ? "" : ", every 10s"}"
-    hx-select="#${id}"
-    hx-target="#${id}"
-    hx-swap="outerMorph"
-  >
-    ${content}
-  </div>`;
 
 const panel = (name: string, content: Html): Html =>
   html`<div class="panel" id="${name}">${content}</div>`;
@@ -99,124 +87,107 @@ const sandboxFacts = (model: SandboxModel): Html => {
   const startMs = box.timings["total_ms"] ?? box.timings["running_ms"];
   // A running sandbox shows its memory among its measurements.
   const memoryMib = box.status === "RUNNING" ? undefined : box.memory_mib;
-  return live(
-    "sandbox-facts",
-    model,
-    html`<div class="card">
-      <h2>Facts</h2>
-      ${facts([
-        [
-          "Template",
-          html`<a href="/ui/templates/${box.template_id}">${names.template(box.template_id)}</a>`,
-        ],
-        [
-          "Snapshot",
-          box.snapshot_id &&
-            html`<a href="/ui/snapshots/${box.snapshot_id}">${names.template(box.snapshot_id)}</a>`,
-        ],
-        [
-          "Fork of",
-          box.forked_from &&
-            html`<a href="${sandboxPath(box.forked_from)}">${names.sandbox(box.forked_from)}</a>`,
-        ],
-        ["Project", box.project && html`<a href="/ui/projects/${box.project}">${box.project}</a>`],
-        ["Compose project", compose && html`<a href="${compose.href}">${compose.project}</a>`],
-        ["Service", compose?.service],
-        ["Node", html`<a href="/ui/nodes/${box.node_id}">${box.node_id}</a>`],
-        ["Moved from", box.moved_from],
-        ["Durable", box.durable === true ? html`yes; ${checkpointText(box, now)}` : undefined],
-        [
-          "Checkpoints",
-          box.checkpoint_every_s ? `every ${durationText(box.checkpoint_every_s)}` : undefined,
-        ],
-        [
-          "Recovered",
-          box.recovered &&
-            html`from its copy of
-            ${timeAgo(box.recovered.checkpoint_at, now)}${box.recovered.may_lack_work ? "; later work is missing" : ""}`,
-        ],
-        ["Outdated copy of", box.stale_copy_of],
-        ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
-        ["Processors", box.cpu_count?.toString()],
-        ["Memory", memoryMib === undefined ? undefined : formatSize(memoryMib * 1_048_576)],
-        ["Architecture", box.architecture],
-        [
-          box.mounts === undefined ? "Volumes" : "Shared volumes",
-          (box.mounts ?? box.volumes)
-            ?.map(
-              ({ name, path, read_only }) =>
-                `${qualifiedName(box.project, name)} at ${path}${read_only === true ? ", read-only" : ""}`,
-            )
-            .join("; "),
-        ],
+  return html`<div class="card" id="sandbox-facts">
+    <h2>Facts</h2>
+    ${facts([
+      [
+        "Template",
+        html`<a href="/ui/templates/${box.template_id}">${names.template(box.template_id)}</a>`,
+      ],
+      [
+        "Snapshot",
+        box.snapshot_id &&
+          html`<a href="/ui/snapshots/${box.snapshot_id}">${names.template(box.snapshot_id)}</a>`,
+      ],
+      [
+        "Fork of",
+        box.forked_from &&
+          html`<a href="${sandboxPath(box.forked_from)}">${names.sandbox(box.forked_from)}</a>`,
+      ],
+      ["Project", box.project && html`<a href="/ui/projects/${box.project}">${box.project}</a>`],
+      ["Compose project", compose && html`<a href="${compose.href}">${compose.project}</a>`],
+      ["Service", compose?.service],
+      ["Node", html`<a href="/ui/nodes/${box.node_id}">${box.node_id}</a>`],
+      ["Moved from", box.moved_from],
+      ["Durable", box.durable === true ? html`yes; ${checkpointText(box, now)}` : undefined],
+      [
+        "Checkpoints",
+        box.checkpoint_every_s ? `every ${durationText(box.checkpoint_every_s)}` : undefined,
+      ],
+      [
+        "Recovered",
+        box.recovered &&
+          html`from its copy of
+          ${timeAgo(box.recovered.checkpoint_at, now)}${box.recovered.may_lack_work ? "; later work is missing" : ""}`,
+      ],
+      ["Outdated copy of", box.stale_copy_of],
+      ["Ports", Object.keys(box.ports).length === 0 ? undefined : portList(box, visit)],
+      ["Processors", box.cpu_count?.toString()],
+      ["Memory", memoryMib === undefined ? undefined : formatSize(memoryMib * 1_048_576)],
+      ["Architecture", box.architecture],
+      [
+        box.mounts === undefined ? "Volumes" : "Shared volumes",
+        (box.mounts ?? box.volumes)
+          ?.map(
+            ({ name, path, read_only }) =>
+              `${qualifiedName(box.project, name)} at ${path}${read_only === true ? ", read-only" : ""}`,
+          )
+          .join("; "),
+      ],
 
-        [
-          "Sleeps",
-          box.sleep_after_s ? `after ${durationText(box.sleep_after_s)} without use` : undefined,
-        ],
-        ["Fell asleep", box.asleep_since && timeAgo(box.asleep_since, now)],
-        ["Command", box.main?.pending === true ? "not started yet" : undefined],
-        ["Could not start", box.main?.error?.detail],
-        ["Health", isMainRunning(box) ? box.main?.health : undefined],
-        ["Restarts", restartText(box)],
-        ["Paused because", box.pause_reason],
-        ["Could not run again", box.restart_error],
-        ["Limits", formatLimits(box.limits)],
-        [
-          "Requested limits",
-          box.requested_limits && (formatLimits(box.requested_limits) || "none"),
-        ],
-        ...listGuestFacts(model.config, box.project),
-        ["Network rules", formatNetworkRules(box.network)],
-        ["Project's rules", formatNetworkRules(box.project_policy?.network ?? {})],
-        ["Outgoing traffic", formatNoWayOut(box.suspended_network)],
-        [
-          "Inherited rules",
-          box.inherited_network?.map((rules) => formatNetworkRules(rules)).join("; "),
-        ],
-        ["Secrets", secretLines(box)],
-        ["HTTP rules", ruleLines(box)],
-        ["Proxy", box.egress?.proxy?.url],
-        [
-          "Requests",
-          box.egress &&
-            html`<a href="${sandboxPath(box.sandbox_id, "/requests")}"
-              >Show the latest requests</a
-            >`,
-        ],
-        ["Id", copyable(box.sandbox_id)],
-        ["Started", timeAgo(box.created_at, now)],
-        ["Started by", box.started_by],
-        ["Start took", startMs === undefined ? undefined : formatDuration(startMs)],
-        ["Timeout", hasEnded(box) ? undefined : endVerb(box) === "" ? "none" : timeLeft(box, now)],
-        ["Is deleted", deletionText(box)],
-        ["Ended", box.end === undefined ? undefined : timeAgo(box.end.at, now)],
-        [
-          "Snapshots",
-          html`<a
-            href="/ui/snapshots?${new URLSearchParams({ sandbox_id: box.sandbox_id }).toString()}"
-            >Show its snapshots</a
-          >`,
-        ],
-      ])}
-      ${sandboxLabels(box.labels)}
-    </div>`,
-  );
+      [
+        "Sleeps",
+        box.sleep_after_s ? `after ${durationText(box.sleep_after_s)} without use` : undefined,
+      ],
+      ["Fell asleep", box.asleep_since && timeAgo(box.asleep_since, now)],
+      ["Command", box.main?.pending === true ? "not started yet" : undefined],
+      ["Could not start", box.main?.error?.detail],
+      ["Health", isMainRunning(box) ? box.main?.health : undefined],
+      ["Restarts", restartText(box)],
+      ["Paused because", box.pause_reason],
+      ["Could not run again", box.restart_error],
+      ["Limits", formatLimits(box.limits)],
+      ["Requested limits", box.requested_limits && (formatLimits(box.requested_limits) || "none")],
+      ...listGuestFacts(model.config, box.project),
+      ["Network rules", formatNetworkRules(box.network)],
+      ["Project's rules", formatNetworkRules(box.project_policy?.network ?? {})],
+      ["Outgoing traffic", formatNoWayOut(box.suspended_network)],
+      [
+        "Inherited rules",
+        box.inherited_network?.map((rules) => formatNetworkRules(rules)).join("; "),
+      ],
+      ["Secrets", secretLines(box)],
+      ["HTTP rules", ruleLines(box)],
+      ["Proxy", box.egress?.proxy?.url],
+      [
+        "Requests",
+        box.egress &&
+          html`<a href="${sandboxPath(box.sandbox_id, "/requests")}">Show the latest requests</a>`,
+      ],
+      ["Id", copyable(box.sandbox_id)],
+      ["Started", timeAgo(box.created_at, now)],
+      ["Started by", box.started_by],
+      ["Start took", startMs === undefined ? undefined : formatDuration(startMs)],
+      ["Timeout", hasEnded(box) ? undefined : endVerb(box) === "" ? "none" : timeLeft(box, now)],
+      ["Is deleted", deletionText(box)],
+      ["Ended", box.end === undefined ? undefined : timeAgo(box.end.at, now)],
+      [
+        "Snapshots",
+        html`<a
+          href="/ui/snapshots?${new URLSearchParams({ sandbox_id: box.sandbox_id }).toString()}"
+          >Show its snapshots</a
+        >`,
+      ],
+    ])}
+    ${sandboxLabels(box.labels)}
+  </div>`;
 };
 
-/** Measurements of the sandbox, renewed while the page is open. Id: `sandbox-use`. */
-export const sandboxUse = (id: string, use: SandboxStats | undefined): Html =>
-  html`<div
-    id="sandbox-use"
-    hx-get="${sandboxPath(id, "/use")}"
-    hx-trigger="${use === undefined ? "load" : "every 5s"}"
-    hx-select="#sandbox-use"
-    hx-target="this"
-    hx-swap="outerHTML"
-  >
+const sandboxUse = (use: SandboxStats | undefined): Html =>
+  html`<div id="sandbox-use">
     ${
       use === undefined
-        ? html`<p><a href="${sandboxPath(id, "/use")}">Measure what it uses</a></p>`
+        ? html`<p class="dim">Not measured yet.</p>`
         : facts([
             ["Load", cpuText(use)],
             ["Memory", memoryText(use)],
@@ -248,7 +219,7 @@ export const sandboxPage = (model: SandboxModel): Html => {
       ${
         box.status === "RUNNING"
           ? html`<h2>Current use</h2>
-              ${sandboxUse(box.sandbox_id, undefined)}`
+              ${sandboxUse(model.use)}`
           : nothing
       }
       <h2>From the command line</h2>
@@ -258,7 +229,7 @@ export const sandboxPage = (model: SandboxModel): Html => {
     </div>
   </section>`;
   return join([
-    live("sandbox-head", model, sandboxHead(model)),
+    html`<div id="sandbox-head">${sandboxHead(model)}</div>`,
     panel("summary", summary),
     panel("shell", sandboxTerminal(model)),
     panel("output", sandboxLog(model)),

@@ -2,13 +2,12 @@
 import { SANDBOX_STATUSES, type SandboxPage } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
-import { commandBox, emptyState } from "../fragments/bits.ts";
-import { loadMeasured, sandboxRows, silentNodes } from "../fragments/sandbox-list.ts";
+import { commandBox, emptyState } from "../frame/bits.ts";
+import { sandboxRows, silentNodes } from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { SandboxQuery } from "../models/sandboxes.ts";
 import { filterForm, noMatch, paged, searchField } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
-import { withParameters } from "../models/parameters.ts";
 import { type Sorting } from "../models/sorting.ts";
 import type { RowContext } from "../fragments/sandbox-row.ts";
 
@@ -51,18 +50,13 @@ export interface SandboxListModel {
   readonly rows: RowContext;
   /** Address of the page with its query. */
   readonly path: string;
-  /** The list has running sandboxes, but not yet their measurements. */
-  readonly needsMeasuring: boolean;
 }
-
-const POLL_TRIGGER = ", every 10s";
 
 const OLDER_NOTE = html`<p class="notice warn">
   Only the newest sandboxes were searched and sorted. Filter by status, template, node or project to
   include older ones.
 </p>`;
 
-/** A page of sandboxes that loads itself again when they change. */
 export function sandboxList(id: string, model: SandboxListModel, empty: Html): Html {
   const { page, sorting, rows, path } = model;
   const paging = pagingByToken(page, path);
@@ -71,19 +65,8 @@ export function sandboxList(id: string, model: SandboxListModel, empty: Html): H
     page.items.length > 0 || isPartial
       ? paged(paging, sandboxRows({ ...rows, boxes: page.items, isPartial, sorting }))
       : empty;
-  const measured = withParameters(path, { use: "yes" });
-  // Other nodes report only changes of status, so the page also polls.
-  const hasOthers = rows.nodes.length > 1;
-  return html`<div
-    id="${id}"
-    hx-get="${measured}"
-    hx-trigger="sandboxes-changed from:body${hasOthers ? POLL_TRIGGER : ""}"
-    hx-select="#${id}"
-    hx-target="#${id}"
-    hx-swap="outerMorph"
-  >
+  return html`<div id="${id}">
     ${silentNodes(page)}${model.lacksOlder === true ? OLDER_NOTE : nothing}${content}
-    ${model.needsMeasuring ? loadMeasured(id, measured) : nothing}
   </div>`;
 }
 
@@ -103,6 +86,6 @@ export function sandboxesPage(model: SandboxListModel): Html {
       <div><h1>Sandboxes</h1></div>
       <div class="acts"><a class="btn primary" href="/ui/run">New sandbox</a></div>
     </div>
-    ${filterForm({ action, target: "sandboxes", fields: filterFields(query), isFiltered, sorting })}
+    ${filterForm({ action, fields: filterFields(query), isFiltered, sorting })}
     ${sandboxList("sandboxes", model, empty)}`;
 }

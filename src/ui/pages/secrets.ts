@@ -7,7 +7,6 @@ import {
 } from "../../domain/index.ts";
 import {
   commandBox,
-  confirmLink,
   emptyState,
   facts,
   missingNodes,
@@ -15,7 +14,10 @@ import {
   projectNote,
   statusMark,
   timeAgo,
-} from "../fragments/bits.ts";
+} from "../frame/bits.ts";
+import { actionLink } from "../actions/action.ts";
+import { SECRET_ACTIONS, secretPath } from "../actions/secrets.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { type Html, html, join } from "../frame/html.ts";
@@ -25,11 +27,7 @@ import { andMore, searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
 import { type SortColumns, byStatus, byText, byTime } from "../models/sorting.ts";
 
-export const secretPath = (
-  { project, name }: Pick<SecretInfo, "project" | "name">,
-  action?: string,
-): string =>
-  `/ui/secrets/${encodeURIComponent(qualifiedName(project, name))}${action === undefined ? "" : `/${action}`}`;
+const { create, update, rules, remove } = SECRET_ACTIONS;
 
 /** Hosts and rules that the list shows of each secret. */
 const MAX_LINES = 3;
@@ -45,17 +43,17 @@ const ruleLines = ({ rules = [] }: SecretInfo, shown = rules.length): Html =>
         </ol>
         ${andMore(rules.length, shown)}`;
 
-const secretRow = (secret: SecretInfo, now: number): Html =>
-  html`<tr>
+const secretRow = (secret: SecretInfo, visitor: Visitor): Html =>
+  html`<tr id="secret-${qualifiedName(secret.project, secret.name)}">
     <th scope="row">
       <a class="row" href="${secretPath(secret)}">${secret.name}</a>${projectNote(secret)}
     </th>
     <td class="wide">${hostsText(secret, MAX_LINES)}${andMore(secret.hosts.length, MAX_LINES)}</td>
     <td class="wide">${ruleLines(secret, MAX_LINES)}</td>
-    <td class="num">${timeAgo(secret.updated_at, now)}</td>
+    <td class="num">${timeAgo(secret.updated_at, visitor.now)}</td>
     <td class="act">
-      <a class="btn small" href="${secretPath(secret, "update")}">New value</a>
-      ${confirmLink(secretPath(secret, "delete"), "Delete", "danger small")}
+      ${actionLink(update, secret, visitor, { look: "small" })}
+      ${actionLink(remove, secret, visitor, { look: "danger small" })}
     </td>
   </tr>`;
 
@@ -65,8 +63,8 @@ export const SECRET_COLUMNS: SortColumns<SecretInfo> = {
   Changed: byTime((secret) => secret.updated_at),
 };
 
-export const secretsPage = (list: ListPage<SecretInfo>, now: number): Html =>
-  html`${pageHead({ title: "Secrets", lead: "A sandbox gets a placeholder, which becomes the value in its HTTPS requests to the secret's hosts.", actions: html`<a class="btn primary" href="/ui/new-secret">New secret</a>` })}
+export const secretsPage = (list: ListPage<SecretInfo>, visitor: Visitor): Html =>
+  html`${pageHead({ title: "Secrets", lead: "A sandbox gets a placeholder, which becomes the value in its HTTPS requests to the secret's hosts.", actions: actionLink(create, undefined, visitor) })}
   ${searchableList(list, {
     id: "secrets",
     label: "Name or host",
@@ -78,7 +76,7 @@ export const secretsPage = (list: ListPage<SecretInfo>, now: number): Html =>
     rows: table(
       "Secrets",
       ["Secret", "Hosts", "HTTP rules", "Changed", actionsHead],
-      list.items.map((secret) => secretRow(secret, now)),
+      list.items.map((secret) => secretRow(secret, visitor)),
       { sorting: list.sorting },
     ),
   })}`;
@@ -97,7 +95,7 @@ function userRow(user: SecretUser): Html {
     ...variables.map((variable) => `$${variable}`),
     ...(in_header ? ["a rule's header"] : []),
   ];
-  return html`<tr>
+  return html`<tr id="sandbox-${sandbox_id}">
     <th scope="row"><a href="${sandboxPath(sandbox_id)}">${name}</a></th>
     <td>${node_id}</td>
     <td>${statusMark(sandboxStatus(status))}</td>
@@ -109,11 +107,11 @@ export function secretPage(
   secret: SecretInfo,
   users: ListPage<SecretUser>,
   unanswered: SecretUsers["unanswered"],
-  now: number,
+  visitor: Visitor,
 ): Html {
-  const actions = html`<a class="btn" href="${secretPath(secret, "update")}">New value</a>
-    <a class="btn" href="${secretPath(secret, "rules")}">Change rules</a>
-    ${confirmLink(secretPath(secret, "delete"), "Delete", "danger")}`;
+  const actions = join(
+    [update, rules, remove].map((action) => actionLink(action, secret, visitor)),
+  );
   const crumb = { href: "/ui/secrets", text: "Secrets" };
   return html`${pageHead({ title: qualifiedName(secret.project, secret.name), lead: "Its rules hold in every sandbox and build.", crumb, actions })}
     <section class="card">
@@ -121,7 +119,7 @@ export function secretPage(
         ["Hosts", hostsText(secret)],
         ["HTTP rules", ruleLines(secret)],
         ["Version", String(secret.version)],
-        ["Changed", timeAgo(secret.updated_at, now)],
+        ["Changed", timeAgo(secret.updated_at, visitor.now)],
       ])}
     </section>
     <section>

@@ -5,8 +5,8 @@ import { describeStatus, TEMPLATE_STATUSES, durationText } from "../../domain/in
 import type { LineageEntry, Page, SnapshotInfo, SortableSnapshot } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
-import { commandBox, confirmLink, copyable, emptyState, facts } from "../fragments/bits.ts";
-import { protectedMark, statusMark, timeAgo, unusualType } from "../fragments/bits.ts";
+import { commandBox, confirmLink, copyable, emptyState, facts } from "../frame/bits.ts";
+import { protectedMark, statusMark, timeAgo, unusualType } from "../frame/bits.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
 import { selectionBar } from "../fragments/selection-bar.ts";
@@ -16,7 +16,7 @@ import { lazy } from "../fragments/why.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { ROWS, snapshotName, snapshotSentence, type SnapshotQuery } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
-import { block, filterForm, paged, searchField } from "../fragments/lists.ts";
+import { filterForm, paged, searchField } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
 import { options } from "./list.ts";
 import type { Names } from "../models/names.ts";
@@ -140,8 +140,8 @@ export function snapshotsPage({ page, query, sorting, path, names, now }: Snapsh
         <p class="lead">Memory and disk of running sandboxes. Take one on a sandbox's page.</p>
       </div>
     </div>
-    ${filterForm({ action, target: "snapshots", fields: filterFields(query), isFiltered, sorting })}
-    ${block("snapshots", "snapshots-changed", path, content)}`;
+    ${filterForm({ action, fields: filterFields(query), isFiltered, sorting })}
+    <div id="snapshots">${content}</div>`;
 }
 
 const actions = (snapshot: SnapshotInfo): Html => {

@@ -11,7 +11,7 @@ import {
 } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, parseTime } from "../frame/format.ts";
-import { timeAgo } from "../fragments/bits.ts";
+import { timeAgo } from "../frame/bits.ts";
 import { storageMeaning, templateName } from "../models/templates.ts";
 import type { Names } from "../models/names.ts";
 

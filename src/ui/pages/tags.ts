@@ -1,7 +1,7 @@
 /** Pages about tags: the list, a single tag with its history, and the form that moves a tag. */
 import type { TagRecord } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { commandBox, confirmLink, emptyState, sharedNote } from "../fragments/bits.ts";
+import { commandBox, confirmLink, emptyState, sharedNote } from "../frame/bits.ts";
 import { tagHistory, tagPath, tagTable } from "../fragments/tag-parts.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { previousTemplateId, pointsAt, type FindTemplate } from "../models/tags.ts";
@@ -22,7 +22,6 @@ export const tagsPage = (list: ListPage<TagRecord>, find: FindTemplate, now: num
     ${searchableList(list, {
       id: "tags",
       label: "Name or template id",
-      event: "tags-changed",
       empty: emptyState(
         "No tags yet",
         "A template's name is a tag. Promote a template to create other tags.",

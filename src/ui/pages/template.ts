@@ -9,7 +9,7 @@ import type {
 import { html, nothing, type Html } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { LeaderView } from "../models/cluster.ts";
-import { commandBox, sharedNote } from "../fragments/bits.ts";
+import { commandBox, sharedNote } from "../frame/bits.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
 import { logView } from "../fragments/log-view.ts";
 import { lazy, onDemand } from "../fragments/why.ts";

@@ -2,7 +2,7 @@ import { reachTexts, type ClusterView, type CreatedToken } from "../../domain/in
 import { commandLines } from "../models/command-lines.ts";
 import { reachWarning } from "../models/cluster.ts";
 import { sentence } from "../models/templates.ts";
-import { commandBox, copyable, facts, timeAgo } from "../fragments/bits.ts";
+import { commandBox, copyable, facts, timeAgo } from "../frame/bits.ts";
 import { count, formatDuration, parseTime } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";

@@ -7,7 +7,7 @@ import {
   type UsageRow,
   durationText,
 } from "../../domain/index.ts";
-import { missingNodes, useMeter } from "../fragments/bits.ts";
+import { missingNodes, useMeter } from "../frame/bits.ts";
 import { formatSize } from "../frame/format.ts";
 import { join, html, nothing, type Html } from "../frame/html.ts";
 import { storageTable } from "./storage.ts";

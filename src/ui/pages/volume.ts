@@ -1,13 +1,6 @@
 /** The page of one volume, with its snapshots. */
 import type { VolumeInfo, VolumeSnapshot } from "../../domain/index.ts";
-import {
-  confirmLink,
-  emptyState,
-  facts,
-  pageHead,
-  statusMark,
-  timeAgo,
-} from "../fragments/bits.ts";
+import { confirmLink, emptyState, facts, pageHead, statusMark, timeAgo } from "../frame/bits.ts";
 import { checkpointText } from "../fragments/copies.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { formatSize } from "../frame/format.ts";

@@ -15,7 +15,7 @@ import {
   statusMark,
   timeAgo,
   useMeter,
-} from "../fragments/bits.ts";
+} from "../frame/bits.ts";
 import { checkpointText } from "../fragments/copies.ts";
 import { selectionBar } from "../fragments/selection-bar.ts";
 import { actionsHead, table } from "../fragments/tables.ts";

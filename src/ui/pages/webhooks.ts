@@ -16,7 +16,7 @@ import {
   pageHead,
   statusMark,
   timeAgo,
-} from "../fragments/bits.ts";
+} from "../frame/bits.ts";
 import { table } from "../fragments/tables.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status, type Status } from "../frame/status.ts";

@@ -25,7 +25,7 @@ import {
   withNotice,
   type FormBody,
 } from "./actions.ts";
-import { pagePath, redirectToJson } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import { submissionKey } from "./cluster.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { createSubmissions } from "./submissions.ts";
@@ -44,18 +44,15 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
       (token) => [token.name, token.token_id, token.role, token.project, token.state],
       { columns: listTokenColumns(clock.now()) },
     );
-    return (
-      redirectToJson(c, "/v1/tokens") ??
-      ui.show(c, {
-        title: "Access tokens",
-        tone: "idle",
-        section: "tokens",
-        path: list.path,
-        jsonUrl: "/v1/tokens",
-        command: accessLines.list(),
-        body: accessTokensPage(list, required, clock.now()),
-      })
-    );
+    return ui.show(c, {
+      title: "Access tokens",
+      tone: "idle",
+      section: "tokens",
+      path: list.path,
+      jsonUrl: "/v1/tokens",
+      command: accessLines.list(),
+      body: accessTokensPage(list, required, clock.now()),
+    });
   });
   registerCreate(app, ui);
   registerRevoke(app, ui);
@@ -180,8 +177,6 @@ function registerAudit(app: Hono<UiEnv>, ui: Ui): void {
     return services.audit.search({ ...rest, ...from, limit: PAGE_ROWS });
   };
   app.get("/audit", async (c) => {
-    const json = redirectToJson(c, `/v1/audit${new URL(c.req.url).search}`);
-    if (json !== undefined) return json;
     const request = given(c);
     let page: AuditPage = { items: [], read_to: "", unanswered: [] };
     let problem = "";

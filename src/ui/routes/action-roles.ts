@@ -4,6 +4,8 @@
  * parts of a page are the same for all visitors.
  */
 import { ROLES, reaches, type Role } from "../../domain/index.ts";
+import { selectionPath } from "../actions/action.ts";
+import { ACTIONS } from "../actions/all.ts";
 import { SELECTION_ACTIONS } from "../models/selection.ts";
 import { SANDBOX_ACTIONS } from "../pages/sandbox-actions.ts";
 
@@ -112,7 +114,14 @@ const LISTS: ReadonlySet<string> = new Set(["/templates"]);
 /** Pages that only admins may read. */
 const PRIVATE = /^\/ui\/(?:tokens|audit)(?:\/|$)/;
 
-const RULES = Object.entries(ACTION_ROLES).map(([path, need]) => ({
+const CHECKED_BY_API = ACTIONS.flatMap((action) => [
+  action.path,
+  `/preview${action.path}`,
+  selectionPath(action),
+  `/preview${selectionPath(action)}`,
+]).map((path) => [path, "read"] as const);
+
+const RULES = [...CHECKED_BY_API, ...Object.entries(ACTION_ROLES)].map(([path, need]) => ({
   pattern: new RegExp(`^/ui${path.replaceAll(/:\w+/g, "[^/]+")}$`),
   need,
 }));

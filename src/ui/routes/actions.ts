@@ -18,17 +18,13 @@ import { collectionEffects } from "../pages/storage.ts";
 import { newTemplatePage } from "../pages/new-template.ts";
 import { findListQuery, withListQuery } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { isSessionToken, keepSettings, readSettings } from "../frame/session.ts";
+import { assertToken } from "./form-requests.ts";
+import { keepSettings, readSettings } from "../frame/session.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 import { count } from "../frame/format.ts";
 import { html } from "../frame/html.ts";
-import {
-  deletePlan,
-  guardText,
-  phaseWord,
-  templateName,
-  type NoticeCode,
-} from "../models/templates.ts";
+import { deletePlan, guardText, phaseWord, templateName } from "../models/templates.ts";
+import type { NoticeCode } from "../models/notices.ts";
 import { sandboxName } from "../models/sandboxes.ts";
 
 export type FormBody = Readonly<Record<string, string>>;
@@ -46,15 +42,6 @@ export async function readForm(c: UiContext): Promise<FormBody> {
   );
   assertToken(c, form["csrf_token"] ?? c.req.header("x-csrf-token"));
   return form;
-}
-
-/** @throws AppError forbidden if the token does not belong to this session */
-export function assertToken(c: UiContext, sent: string | undefined): void {
-  if (isSessionToken(c.get("session"), sent)) return;
-  throw new AppError(
-    "forbidden",
-    "the form is from an older session; reload the page and send it again",
-  );
 }
 
 export function callContext(c: UiContext): CallContext {
@@ -119,7 +106,7 @@ export const showConfirmation = (
       title: code === 200 ? what.title : `Not done: ${what.title}`,
       tone: code === 200 ? "warn" : "bad",
       section,
-      path: c.req.path,
+      isStatic: true,
       body: confirmPage(ui.pageContext(c), what),
     },
     code,

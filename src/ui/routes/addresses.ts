@@ -1,12 +1,5 @@
-/** Addresses of a page, of the same resource in the API, and of the page's event stream. */
-import type { Ui, UiContext } from "./context.ts";
-
-/** Redirects clients that accept JSON but no HTML to the API. */
-export function redirectToJson(c: UiContext, url: string): Response | undefined {
-  const accept = c.req.header("accept") ?? "";
-  const wantsJson = accept.includes("application/json") && !accept.includes("text/html");
-  return wantsJson ? c.redirect(url, 303) : undefined;
-}
+/** Addresses of pages. */
+import type { UiContext } from "./context.ts";
 
 /** Address of the page with its query. */
 export const pagePath = (c: UiContext): string => {
@@ -26,7 +19,3 @@ export function findListQuery(c: UiContext, path: string): string {
 /** Adds the parameters of `query` to an address that has a notice. */
 export const withListQuery = (address: string, query: string): string =>
   query === "" ? address : `${address}&${new URLSearchParams(query).toString()}`;
-
-/** Address of the event stream for a page that is being rendered now. */
-export const streamUrl = (ui: Ui, topic: string, log = ""): string =>
-  `/ui/stream?${new URLSearchParams({ topic, since: `${ui.services.events.lastId()}~${log}` }).toString()}`;

@@ -2,7 +2,8 @@
 import type { Hono } from "hono";
 import { AppError, isAppError, parseTemplateId } from "../../domain/index.ts";
 import type { ArtifactInfo, NodeFact } from "../../domain/index.ts";
-import { showConfirmation, assertToken, callContext, withNotice } from "./actions.ts";
+import { showConfirmation, callContext, withNotice } from "./actions.ts";
+import { assertToken } from "./form-requests.ts";
 import {
   exportPlan,
   exportedSnapshot,

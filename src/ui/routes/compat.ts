@@ -11,7 +11,7 @@ import {
 } from "../../domain/index.ts";
 import type { Services, TemplateCompatRow } from "../../domain/index.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
-import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { adoptPlan, resnapshotPlan } from "../models/compat.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -45,18 +45,15 @@ export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/compat/:id", (c) => {
     const row = findCompatRow(ui.services, c.req.param("id"));
     const json = `/v1/compat?template_id=${encodeURIComponent(row.template_id)}`;
-    return (
-      redirectToJson(c, json) ??
-      ui.show(c, {
-        title: `${status(row.overall).word}: compat of ${templateName(row)}`,
-        tone: status(row.overall).tone,
-        section: "compat",
-        path: compatHref(row.template_id),
-        jsonUrl: json,
-        command: commandLines.templateCompat(row.template_id),
-        body: compatRowPage(row, drainedNodes(ui.services)),
-      })
-    );
+    return ui.show(c, {
+      title: `${status(row.overall).word}: compat of ${templateName(row)}`,
+      tone: status(row.overall).tone,
+      section: "compat",
+      path: compatHref(row.template_id),
+      jsonUrl: json,
+      command: commandLines.templateCompat(row.template_id),
+      body: compatRowPage(row, drainedNodes(ui.services)),
+    });
   });
 }
 
@@ -83,9 +80,6 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
     const status = knownStatus(c.req.query("status"), COMPAT_STATUSES);
     const next_token = c.req.query("next_token");
     const json = `/v1/compat${status === undefined ? "" : `?status=${status}`}`;
-    const response = redirectToJson(c, json);
-    if (response !== undefined) return response;
-    const stream = streamUrl(ui, "compat");
     const matrix = services.compat.matrix({
       status,
       limit: Math.min(MAX_ROWS, Math.max(MIN_ROWS, rows)),
@@ -101,7 +95,6 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
       path: pagePath(c),
       jsonUrl: json,
       command: commandLines.compat(),
-      streamUrl: stream,
       body: compatPage({
         matrix,
         resnapshot,
@@ -144,8 +137,6 @@ function registerPreview(app: Hono<UiEnv>, ui: Ui): void {
     const form = readUpgrade(c);
     const given = Object.fromEntries(Object.entries(form).filter(([, value]) => value !== ""));
     const json = `/v1/compat/preview?${new URLSearchParams(given).toString()}`;
-    const response = redirectToJson(c, json);
-    if (response !== undefined) return response;
     const parsed = upgradeQuerySchema.safeParse(given);
     const view: UpgradeView = {
       form,

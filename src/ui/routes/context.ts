@@ -2,7 +2,10 @@
 import type { ServerResponse } from "node:http";
 import type { Context } from "hono";
 import type {
+  ApiRequest,
+  ApiRoute,
   CallContext,
+  ToCommandLine,
   Caller,
   Clock,
   Log,
@@ -14,7 +17,8 @@ import type {
 import type { PageContext, PageView } from "../frame/layout.ts";
 import type { Session } from "../frame/session.ts";
 import type { Access } from "../frame/access.ts";
-import type { VisitorServices } from "./visitor-services.ts";
+import type { Measure } from "../live/measurements.ts";
+import type { CallOptions, Visitor } from "../frame/visitor.ts";
 
 export interface UploadForm {
   /** The fields before the first file. */
@@ -38,6 +42,17 @@ export interface BundleFiles {
   ): Promise<Response>;
   /** Reads a form up to its first file. @throws AppError invalid_request */
   openForm(request: Request): Promise<UploadForm>;
+}
+
+/** The API, used on behalf of a visitor. */
+export interface PageApi {
+  /** @throws AppError peer_unreachable */
+  send(
+    request: ApiRequest,
+    call: CallOptions & { caller: Caller; from: string },
+  ): Promise<Response>;
+  /** Reports whether the caller has the role that the route needs. */
+  allows(caller: Caller, route: ApiRoute): boolean;
 }
 
 /** The API of the node that has a sandbox, used on behalf of a visitor. */
@@ -75,8 +90,11 @@ export interface SandboxSockets {
 
 export interface UiDependencies {
   readonly services: Services;
-  /** Returns the services with results redacted for a visitor. If absent, nothing is redacted. */
-  readonly servicesFor?: (visitor: Caller | undefined) => Services;
+  /** Returns the services, limited to what the caller may see. */
+  readonly servicesFor: (caller: Caller) => Services;
+  readonly api: PageApi;
+  /** Absent if no command line has started the daemon. */
+  readonly toCommandLine?: ToCommandLine | undefined;
   /** Returns the webhooks of a project, or all of them. Absent if this server has none. */
   readonly webhooksOf?: (project: string | undefined) => WebhookService;
   readonly signIns: SignIns;
@@ -92,11 +110,20 @@ export interface UiDependencies {
 }
 
 export interface UiEnv {
-  Bindings: { readonly outgoing?: ServerResponse };
+  Bindings: {
+    readonly outgoing?: ServerResponse;
+    /** Present if the page's own stream makes the request, for the visitor who has opened it. */
+    readonly update?: {
+      readonly caller: Caller | undefined;
+      readonly from: string;
+      readonly take: (view: PageView) => void;
+    };
+  };
   Variables: {
     session: Session;
     requestId: string;
     access: Access;
+    visitor: Visitor;
     /** Set by the HTTP layer. Absent if the page is served alone. */
     actor?: string;
     caller?: Caller;
@@ -112,9 +139,11 @@ export type UiContext = Context<UiEnv>;
 
 /** Shared by all routes. */
 export interface Ui extends UiDependencies {
-  readonly visitors: VisitorServices;
+  readonly measure: Measure;
+  /** Shows the text once, on the next page that the visitor loads. */
+  notify(c: UiContext, text: string): void;
   pageContext(c: UiContext): PageContext;
   /** Declares that a form posts files to the path, so that the server does not limit its size. */
   uploadPath<Path extends string>(path: Path): Path;
-  show(c: UiContext, view: PageView, code?: 200 | 401 | 403 | 409 | 422 | 429): Promise<Response>;
+  show(c: UiContext, view: PageView, status?: number): Promise<Response>;
 }

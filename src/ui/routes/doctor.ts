@@ -4,14 +4,11 @@ import { diagnose } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { doctorPage, findingStatus, worstFirst } from "../pages/doctor.ts";
 import { callContext } from "./actions.ts";
-import { redirectToJson } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 
 export function registerDoctor(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   app.get("/doctor", async (c) => {
-    const json = redirectToJson(c, "/v1/doctor");
-    if (json !== undefined) return json;
     const findings = worstFirst(await diagnose(services, callContext(c), clock.now()));
     return ui.show(c, {
       title: "Doctor",

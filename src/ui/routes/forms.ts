@@ -39,7 +39,7 @@ export function registerForm<Request>(app: Hono<UiEnv>, ui: Ui, route: FormRoute
         title: problems === undefined ? form.title : `Not done: ${form.title}`,
         tone: problems === undefined ? "idle" : "bad",
         section: route.section,
-        path,
+        isStatic: true,
         body: formPage(ui.pageContext(c), form, path, values, problems ?? {}),
       },
       problems === undefined ? 200 : 422,

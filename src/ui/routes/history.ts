@@ -1,11 +1,10 @@
-/** The graphs and the nodes' use, which other pages load and renew. */
+/** The graphs, which other pages load and renew. */
 import type { Hono } from "hono";
 import { HISTORY_RANGES, type History, type HistoryRange } from "../../domain/index.ts";
-import { pageHead } from "../fragments/bits.ts";
+import { pageHead } from "../frame/bits.ts";
 import { graphs } from "../fragments/graphs.ts";
-import { nodeUse } from "../fragments/node-use.ts";
 import { html } from "../frame/html.ts";
-import { graphsPath, type GraphSubject } from "../models/graphs.ts";
+import { type GraphSubject } from "../models/graphs.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { callApi } from "./sandbox-calls.ts";
 
@@ -22,7 +21,6 @@ async function readHistory(
 }
 
 export function registerHistory(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/graphs", async (c) => {
     const given = (name: string) => c.req.query(name)?.slice(0, 256) || undefined;
     const subject = {
@@ -37,20 +35,9 @@ export function registerHistory(app: Hono<UiEnv>, ui: Ui): void {
       title,
       tone: "idle",
       section: "help",
-      path: graphsPath(subject, range),
+      isStatic: true,
       extras: ["graphScript"],
       body: html`${pageHead({ title, lead: "As the hosts measure it." })}${graphs(subject, range, history)}`,
     });
   });
-  app.get("/node-use", async (c) =>
-    ui.show(c, {
-      title: "Use of the nodes",
-      tone: "idle",
-      section: "nodes",
-      path: "/ui/node-use",
-      jsonUrl: "/v1/history/latest",
-      body: html`${pageHead({ title: "Use of the nodes", lead: "Of the whole hosts." })}
-      ${nodeUse(services.nodes.list(), await services.history.latest())}`,
-    }),
-  );
 }

@@ -10,7 +10,7 @@ import {
   networksPage,
 } from "../pages/networks.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
-import { pagePath, redirectToJson } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { createSubmissions } from "./submissions.ts";
@@ -52,53 +52,47 @@ export function registerNetworks(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   const submissions = createSubmissions<string>();
 
-  app.get(
-    "/networks",
-    (c) =>
-      redirectToJson(c, "/v1/networks") ??
-      ui.show(c, {
-        title: "Networks",
-        tone: "idle",
-        section: "networks",
-        path: pagePath(c),
-        jsonUrl: "/v1/networks",
-        command: commandLines.of("network", "list"),
-        body: networksPage(
-          takeListPage(
-            services.networks.list(),
-            pagePath(c),
-            (network) => [
-              networkKey(network),
-              network.subnet,
-              ...network.members.flatMap(memberFields),
-            ],
-            { columns: NETWORK_COLUMNS },
-          ),
-          clock.now(),
+  app.get("/networks", (c) =>
+    ui.show(c, {
+      title: "Networks",
+      tone: "idle",
+      section: "networks",
+      path: pagePath(c),
+      jsonUrl: "/v1/networks",
+      command: commandLines.of("network", "list"),
+      body: networksPage(
+        takeListPage(
+          services.networks.list(),
+          pagePath(c),
+          (network) => [
+            networkKey(network),
+            network.subnet,
+            ...network.members.flatMap(memberFields),
+          ],
+          { columns: NETWORK_COLUMNS },
         ),
-      }),
+        clock.now(),
+      ),
+    }),
   );
 
   app.get("/networks/:name", async (c) => {
     const network = await services.networks.get(c.req.param("name"));
     const key = networkKey(network);
     const jsonUrl = `/v1/networks/${encodeURIComponent(key)}`;
-    return (
-      redirectToJson(c, jsonUrl) ??
-      ui.show(c, {
-        title: `Network ${key}`,
-        tone: "idle",
-        section: "networks",
-        path: pagePath(c),
-        jsonUrl,
-        command: commandLines.of("network", "info", key),
-        body: networkPage(
-          network,
-          takeListPage(network.members, pagePath(c), memberFields, { columns: MEMBER_COLUMNS }),
-          clock.now(),
-        ),
-      })
-    );
+    return ui.show(c, {
+      title: `Network ${key}`,
+      tone: "idle",
+      section: "networks",
+      path: pagePath(c),
+      jsonUrl,
+      command: commandLines.of("network", "info", key),
+      body: networkPage(
+        network,
+        takeListPage(network.members, pagePath(c), memberFields, { columns: MEMBER_COLUMNS }),
+        clock.now(),
+      ),
+    });
   });
 
   registerForm(app, ui, {

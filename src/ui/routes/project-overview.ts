@@ -1,6 +1,5 @@
 /** The first page of a visitor whose token belongs to a project. */
 import { projectOverviewPage } from "../pages/project-overview.ts";
-import { streamUrl } from "./addresses.ts";
 import type { Ui, UiContext } from "./context.ts";
 import { readRowContext } from "./sandboxes.ts";
 
@@ -12,7 +11,6 @@ export async function showProjectOverview(
   project: string,
 ): Promise<Response> {
   const { services } = ui;
-  const stream = streamUrl(ui, "sandboxes");
   const [quota, usage, page] = await Promise.all([
     services.usage.quota(project),
     services.usage.report({ project }),
@@ -21,14 +19,13 @@ export async function showProjectOverview(
   const rows = {
     boxes: page.items,
     isPartial: page.next_token !== undefined,
-    ...(await readRowContext(ui, c, [])),
+    ...(await readRowContext(ui, c, page.items)),
   };
   return ui.show(c, {
     title: `Project ${project}`,
     tone: "idle",
     section: "overview",
     path: "/ui/",
-    streamUrl: stream,
     body: projectOverviewPage(services.projects.get(project), quota, usage, rows),
   });
 }

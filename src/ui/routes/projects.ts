@@ -5,7 +5,7 @@ import { commandLines } from "../models/command-lines.ts";
 import { projectInputs, projectValues } from "../models/project-form.ts";
 import { PROJECTS, projectPage, projectPath, projectsPage } from "../pages/projects.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
-import { pagePath, redirectToJson } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { createSubmissions } from "./submissions.ts";
@@ -25,8 +25,6 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   const submissions = createSubmissions<string>();
   app.get("/projects", async (c) => {
-    const json = redirectToJson(c, "/v1/projects");
-    if (json !== undefined) return json;
     const list = takeListPage(services.projects.list(), pagePath(c), ({ name }) => [name], {
       columns: COLUMNS,
       rows: ROWS,
@@ -50,8 +48,6 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/projects/:name", async (c) => {
     const project = services.projects.get(c.req.param("name"));
     const { name } = project;
-    const json = redirectToJson(c, `/v1/projects/${name}`);
-    if (json !== undefined) return json;
     const showsNodes =
       (project.suspended ?? project.past_suspensions) !== undefined &&
       c.get("access").caller?.project === undefined;

@@ -14,7 +14,7 @@ import {
   type RetentionForm,
 } from "../models/retention.ts";
 import { createSubmissions } from "./submissions.ts";
-import { createNames } from "../live/names.ts";
+import { createNames } from "../models/lookups.ts";
 
 export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;

@@ -1,20 +1,11 @@
 /** Calls the sandbox API on behalf of the page's visitor. */
 import { AppError, isErrorCode, isAppError, mayWorkIn, reaches } from "../../domain/index.ts";
-import type { Caller, SandboxInfo } from "../../domain/index.ts";
+import type { SandboxInfo } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
-import { callContext } from "./actions.ts";
+import { identifyVisitor } from "./visitor.ts";
 import type { SandboxApi, Ui, UiContext } from "./context.ts";
 
 type Call = Omit<Parameters<SandboxApi["send"]>[1], "caller" | "from">;
-
-/** The visitor as the API knows callers. Without tokens, only admins reach the page. */
-export function identifyVisitor(c: UiContext): { readonly caller: Caller; readonly from: string } {
-  const { required, caller } = c.get("access");
-  const known: Caller = required
-    ? (caller ?? { actor: "anonymous" })
-    : { actor: callContext(c).actor, role: "admin" };
-  return { caller: known, from: c.get("from") ?? "" };
-}
 
 /** @throws AppError of the API */
 async function refuse(response: Response): Promise<never> {

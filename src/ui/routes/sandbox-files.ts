@@ -11,7 +11,8 @@ import {
   folderPage,
   type SandboxFile,
 } from "../pages/sandbox-files.ts";
-import { act, showConfirmation, assertToken } from "./actions.ts";
+import { act, showConfirmation } from "./actions.ts";
+import { assertToken } from "./form-requests.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { callApi, fetchSandbox } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";

@@ -11,7 +11,7 @@ import {
   hasText,
   takeOrderedPage,
 } from "../../domain/index.ts";
-import { findTemplate } from "../live/names.ts";
+import { findTemplate } from "../models/lookups.ts";
 import type { Names } from "../models/names.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { shownStatus } from "../models/sandbox-failures.ts";

@@ -10,21 +10,21 @@ import {
   terminalSchema,
   toLogNotice,
 } from "../../domain/index.ts";
-import type { SandboxConfig, SandboxInfo, SandboxStats } from "../../domain/index.ts";
-import { createNames, findTemplate } from "../live/names.ts";
+import type { SandboxConfig, SandboxInfo } from "../../domain/index.ts";
+import { createNames, findTemplate } from "../models/lookups.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { readSandboxQuery, sandboxName, sandboxPath, type Visit } from "../models/sandboxes.ts";
-import { sandboxPage, sandboxUse } from "../pages/sandbox.ts";
+import { sandboxPage } from "../pages/sandbox.ts";
 import { type SandboxHead, sandboxTitle } from "../pages/sandbox-head.ts";
 import { type SandboxListModel, sandboxesPage } from "../pages/sandboxes.ts";
 import { listRequests } from "../models/requests.ts";
 import { requestsPage } from "../pages/requests.ts";
-import { assertToken } from "./actions.ts";
-import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
+import { assertToken } from "./form-requests.ts";
+import { pagePath } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { fetchSandbox, callApi, describeDenial, identifyVisitor } from "./sandbox-calls.ts";
+import { fetchSandbox, callApi, describeDenial } from "./sandbox-calls.ts";
+import { identifyVisitor } from "./visitor.ts";
 import { type SandboxResults, readSandboxSorting, searchSandboxes } from "./sandbox-search.ts";
-import { withParameters } from "../models/parameters.ts";
 import { shownStatus } from "../models/sandbox-failures.ts";
 import type { RowContext } from "../fragments/sandbox-row.ts";
 
@@ -33,29 +33,6 @@ const readVisit = (ui: Ui, c: UiContext): Visit => ({
   needsToken: c.get("access").required,
   nodeId: ui.services.nodeId,
 });
-
-/** A guest is given 3 s to report its own use. */
-const MEASURE_TIMEOUT_MS = 5_000;
-
-export const isMeasurable = (box: SandboxInfo): boolean =>
-  box.status === "RUNNING" && box.unreachable !== true && box.asleep_since === undefined;
-
-/** Measures sandboxes at their nodes. A sandbox that does not respond is left out. */
-async function measure(
-  ui: Ui,
-  c: UiContext,
-  boxes: readonly SandboxInfo[],
-): Promise<Map<string, SandboxStats>> {
-  const read = async ({ sandbox_id: id, node_id }: SandboxInfo): Promise<SandboxStats> => {
-    if (node_id === ui.services.nodeId) return ui.services.sandboxes.stats(id);
-    const signal = AbortSignal.timeout(MEASURE_TIMEOUT_MS);
-    return (await (await callApi(ui, c, id, { path: "/stats", signal })).json()) as SandboxStats;
-  };
-  const found = await Promise.allSettled(
-    boxes.filter(isMeasurable).map(async (box) => [box.sandbox_id, await read(box)] as const),
-  );
-  return new Map(found.flatMap((result) => (result.status === "fulfilled" ? [result.value] : [])));
-}
 
 const CONFIG_TIMEOUT_MS = 3_000;
 
@@ -87,7 +64,7 @@ export const readRowContext = async (
   names = createNames(ui.services),
 ): Promise<RowContext> => ({
   names,
-  use: await measure(ui, c, measured),
+  use: await ui.measure(c.get("visitor"), measured),
   visit: readVisit(ui, c),
   mayEnter: (box) => mayEnter(c, box),
   nodes: ui.services.nodes.list(),
@@ -95,7 +72,7 @@ export const readRowContext = async (
 });
 
 /**
- * Reads the page of sandboxes that the address names. Only an address with `use` waits for guests.
+ * Reads the page of sandboxes that the address names.
  * @param node replaces the address's filter of that name
  */
 export async function loadSandboxList(
@@ -104,8 +81,7 @@ export async function loadSandboxList(
   node?: string,
 ): Promise<SandboxListModel> {
   const { services } = ui;
-  const isMeasured = c.req.query("use") !== undefined;
-  const path = withParameters(pagePath(c), { use: undefined });
+  const path = pagePath(c);
   const query = readSandboxQuery(
     (name) => (name === "node" ? node : undefined) ?? c.req.query(name),
     (template) => findTemplate(services, template)?.template_id ?? template,
@@ -125,8 +101,7 @@ export async function loadSandboxList(
     query,
     sorting,
     path,
-    rows: await readRowContext(ui, c, isMeasured ? page.items : [], names),
-    needsMeasuring: !isMeasured && page.items.some(isMeasurable),
+    rows: await readRowContext(ui, c, page.items, names),
   };
 }
 
@@ -134,9 +109,6 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/sandboxes", async (c) => {
     const { all } = readSandboxQuery((name) => c.req.query(name), String);
     const jsonUrl = `/v1/sandboxes?cluster=true${all ? "&all=true" : ""}`;
-    const json = redirectToJson(c, jsonUrl);
-    if (json !== undefined) return json;
-    const stream = streamUrl(ui, "sandboxes");
     const list = await loadSandboxList(ui, c);
     return ui.show(c, {
       title: "Sandboxes",
@@ -145,7 +117,6 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
       path: list.path,
       jsonUrl,
       command: commandLines.allSandboxes(all),
-      streamUrl: stream,
       body: sandboxesPage(list),
     });
   });
@@ -155,43 +126,28 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   registerList(app, ui);
   app.get("/sandboxes/:id", async (c) => {
-    const stream = streamUrl(ui, "sandbox:");
     const box = await fetchSandbox(ui, c);
     const id = box.sandbox_id;
     const denial = describeDenial(c, box);
-    return (
-      redirectToJson(c, `/v1/sandboxes/${id}`) ??
-      ui.show(c, {
-        title: sandboxTitle(box),
-        tone: shownStatus(box).tone,
-        section: "sandboxes",
-        path: sandboxPath(id),
-        jsonUrl: `/v1/sandboxes/${id}?all=true`,
-        command: commandLines.sandbox(id),
-        streamUrl: stream.replace("sandbox%3A", `sandbox%3A${encodeURIComponent(id)}`),
-        extras:
-          denial === undefined
-            ? ["graphScript", "terminalStyle", "terminalScript", "sandboxScript"]
-            : ["graphScript"],
-        body: sandboxPage({
-          ...readHead(ui, c, box),
-          config: denial === undefined ? await fetchConfig(ui, c, box) : undefined,
-          names: createNames(services),
-          visit: readVisit(ui, c),
-          now: clock.now(),
-        }),
-      })
-    );
-  });
-  app.get("/sandboxes/:id/use", async (c) => {
-    const id = c.req.param("id");
-    const response = await callApi(ui, c, id, { path: "/stats" });
     return ui.show(c, {
-      title: `Use of ${id}`,
-      tone: "idle",
+      title: sandboxTitle(box),
+      tone: shownStatus(box).tone,
       section: "sandboxes",
-      path: sandboxPath(id, "/use"),
-      body: sandboxUse(id, (await response.json()) as SandboxStats),
+      path: sandboxPath(id),
+      jsonUrl: `/v1/sandboxes/${id}?all=true`,
+      command: commandLines.sandbox(id),
+      extras:
+        denial === undefined
+          ? ["graphScript", "terminalStyle", "terminalScript", "sandboxScript"]
+          : ["graphScript"],
+      body: sandboxPage({
+        ...readHead(ui, c, box),
+        config: denial === undefined ? await fetchConfig(ui, c, box) : undefined,
+        use: (await ui.measure(c.get("visitor"), [box])).get(id),
+        names: createNames(services),
+        visit: readVisit(ui, c),
+        now: clock.now(),
+      }),
     });
   });
   app.get("/sandboxes/:id/requests", async (c) => {

@@ -7,7 +7,7 @@ import { commandLines } from "../models/command-lines.ts";
 import { SELECTABLE, SELECTION_ACTIONS, type ListName } from "../models/selection.ts";
 import { sentence } from "../models/templates.ts";
 import { moveBody, targetField } from "../pages/move.ts";
-import { nameOfTemplate } from "../live/names.ts";
+import { nameOfTemplate } from "../models/lookups.ts";
 import { callContext, readForm, showConfirmation, withNotice, type FormBody } from "./actions.ts";
 import { findListQuery, withListQuery } from "./addresses.ts";
 import { submissionKey } from "./cluster.ts";

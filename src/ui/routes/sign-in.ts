@@ -98,7 +98,7 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
         title: error === undefined ? "Sign in" : "Not signed in",
         tone: error === undefined ? "idle" : "bad",
         section: "help",
-        path: "/ui/sign-in",
+        isStatic: true,
         body: signInPage(ui.pageContext(c), next, error),
       },
       error === undefined

@@ -29,7 +29,7 @@ import { fetchSandbox } from "./sandbox-calls.ts";
 import { findLineage } from "./snapshots.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 import { guardText } from "../models/templates.ts";
-import { createNames } from "../live/names.ts";
+import { createNames } from "../models/lookups.ts";
 
 /** After this time the browser is redirected, and the operation continues. */
 const WAIT_MS = 4_000;

@@ -3,7 +3,8 @@ import type { Hono } from "hono";
 import { describeStatus, isAppError } from "../../domain/index.ts";
 import type { LineageEntry, Services } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import type { Ui, UiContext, UiEnv } from "./context.ts";
+import { pagePath } from "./addresses.ts";
+import type { Ui, UiEnv } from "./context.ts";
 import {
   listSnapshotColumns,
   snapshotPage,
@@ -13,16 +14,9 @@ import {
 import { readSnapshotQuery } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
 import { MAX_COUNTED } from "../models/paging.ts";
-import { createNames } from "../live/names.ts";
+import { createNames } from "../models/lookups.ts";
 import { withParameters } from "../models/parameters.ts";
 import { readSorting } from "../models/sorting.ts";
-
-interface PageTools {
-  /** Redirects clients that accept JSON but no HTML to the API. */
-  redirectToJson(c: UiContext, url: string): Response | undefined;
-  pagePath(c: UiContext): string;
-  streamUrl(topic: string): string;
-}
 
 /** Returns the ancestry. Empty if nothing is recorded. */
 export function findLineage(services: Services, id: string): readonly LineageEntry[] {
@@ -41,10 +35,10 @@ function toSandboxId({ sandboxes }: Services, idOrName: string | undefined): str
   return named === undefined || other !== undefined ? idOrName : named.sandbox_id;
 }
 
-export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): void {
+export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   app.get("/snapshots", (c) => {
-    const path = tools.pagePath(c);
+    const path = pagePath(c);
     const query = readSnapshotQuery((name) => c.req.query(name));
     const names = createNames(services);
     const sorting = readSorting(path, listSnapshotColumns(names));
@@ -58,48 +52,40 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
       ...(order && { next_token: undefined }),
     }).replace("/ui/", "/v1/");
     const filter = { ...query.filter, sandbox_id, order, count_up_to: MAX_COUNTED };
-    return (
-      tools.redirectToJson(c, jsonUrl) ??
-      ui.show(c, {
-        title: "Snapshots",
-        tone: "idle",
-        section: "snapshots",
+    return ui.show(c, {
+      title: "Snapshots",
+      tone: "idle",
+      section: "snapshots",
+      path,
+      jsonUrl,
+      command: commandLines.snapshots(),
+      body: snapshotsPage({
+        page: services.snapshots.list(filter),
+        query,
+        sorting,
         path,
-        jsonUrl,
-        command: commandLines.snapshots(),
-        streamUrl: tools.streamUrl("snapshots"),
-        body: snapshotsPage({
-          page: services.snapshots.list(filter),
-          query,
-          sorting,
-          path,
-          names,
-          now: clock.now(),
-        }),
-      })
-    );
+        names,
+        now: clock.now(),
+      }),
+    });
   });
   app.get("/snapshots/:id", (c) => {
     const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
     const jsonUrl = `/v1/snapshots/${id}`;
-    return (
-      tools.redirectToJson(c, jsonUrl) ??
-      ui.show(c, {
-        title: snapshotTitle(snapshot),
-        tone: status(describeStatus(snapshot)).tone,
-        section: "snapshots",
-        path: `/ui/snapshots/${id}`,
-        jsonUrl,
-        command: commandLines.snapshot(id),
-        streamUrl: tools.streamUrl(`snapshot:${id}`),
-        body: snapshotPage({
-          snapshot,
-          lineage: findLineage(services, id),
-          names: createNames(services),
-          now: clock.now(),
-        }),
-      })
-    );
+    return ui.show(c, {
+      title: snapshotTitle(snapshot),
+      tone: status(describeStatus(snapshot)).tone,
+      section: "snapshots",
+      path: `/ui/snapshots/${id}`,
+      jsonUrl,
+      command: commandLines.snapshot(id),
+      body: snapshotPage({
+        snapshot,
+        lineage: findLineage(services, id),
+        names: createNames(services),
+        now: clock.now(),
+      }),
+    });
   });
 }

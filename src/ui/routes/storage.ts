@@ -3,7 +3,7 @@ import type { Hono } from "hono";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { storagePage } from "../pages/storage.ts";
-import { createNames } from "../live/names.ts";
+import { createNames } from "../models/lookups.ts";
 
 export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;

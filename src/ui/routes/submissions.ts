@@ -3,7 +3,19 @@
  * only once.
  */
 
-const KEPT = 1_000;
+import { hash } from "node:crypto";
+import { LRUCache } from "lru-cache";
+import type { InputValues } from "../models/inputs.ts";
+import type { UiContext } from "./context.ts";
+
+/** Not for long, because a result may be a new token. */
+const KEPT = { max: 1_000, ttl: 10 * 60_000, ttlAutopurge: true };
+
+/** A form that is changed and sent again is another submission. Blank without the form's key. */
+export const submissionKey = (c: UiContext, values: InputValues): string =>
+  values["idempotency_key"]
+    ? hash("sha256", JSON.stringify([c.get("session").id, c.req.url, values]))
+    : "";
 
 export interface Submissions<T> {
   /**
@@ -13,8 +25,8 @@ export interface Submissions<T> {
   once(key: string, act: () => Promise<T>): Promise<T>;
 }
 
-export function createSubmissions<T>(kept = KEPT): Submissions<T> {
-  const results = new Map<string, Promise<T>>();
+export function createSubmissions<T>(_kept?: number): Submissions<T> {
+  const results = new LRUCache<string, Promise<T>>(KEPT);
   return {
     once(key, act) {
       if (key === "") return act();
@@ -23,10 +35,6 @@ export function createSubmissions<T>(kept = KEPT): Submissions<T> {
       const result = act();
       results.set(key, result);
       result.catch(() => results.delete(key));
-      for (const oldest of results.keys()) {
-        if (results.size <= kept) break;
-        results.delete(oldest);
-      }
       return result;
     },
   };

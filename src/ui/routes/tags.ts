@@ -3,7 +3,7 @@ import type { Hono } from "hono";
 import { tagNameSchema, ownReference, splitName, toPlainDetail } from "../../domain/index.ts";
 import type { TagRecord } from "../../domain/index.ts";
 import { actOrAgain, act, showConfirmation, withNotice, type FormBody } from "./actions.ts";
-import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { tagPath } from "../fragments/tag-parts.ts";
@@ -17,8 +17,7 @@ import {
   rollbackTagPlan,
   type FindTemplate,
 } from "../models/tags.ts";
-import { allTags, findTag } from "../live/regions.ts";
-import { findTemplate } from "../live/names.ts";
+import { allTags, findTag, findTemplate } from "../models/lookups.ts";
 import { sentence } from "../models/templates.ts";
 import { takeListPage } from "../models/paging.ts";
 import { TAG_COLUMNS } from "../fragments/tag-parts.ts";
@@ -37,38 +36,30 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
       (tag) => [tag.name, tag.template_id],
       { columns: TAG_COLUMNS },
     );
-    return (
-      redirectToJson(c, "/v1/tags") ??
-      ui.show(c, {
-        title: "Tags",
-        tone: "idle",
-        section: "templates",
-        path: pagePath(c),
-        jsonUrl: "/v1/tags",
-        command: commandLines.tags(),
-        streamUrl: streamUrl(ui, "tags"),
-        body: tagsPage(list, find, clock.now()),
-      })
-    );
+    return ui.show(c, {
+      title: "Tags",
+      tone: "idle",
+      section: "templates",
+      path: pagePath(c),
+      jsonUrl: "/v1/tags",
+      command: commandLines.tags(),
+      body: tagsPage(list, find, clock.now()),
+    });
   });
   app.get("/tags/:name", (c) => {
     const tag = services.tags.get(c.req.param("name"));
     const jsonUrl = `/v1/tags/${encodeURIComponent(tag.name)}`;
     const project = c.get("access").caller?.project;
     const isOwn = findTag(services, ownReference(project, tag.name)) !== undefined;
-    return (
-      redirectToJson(c, jsonUrl) ??
-      ui.show(c, {
-        title: `Tag ${tag.name}`,
-        tone: "idle",
-        section: "templates",
-        path: tagPath(tag.name),
-        jsonUrl,
-        command: commandLines.tag(tag.name),
-        streamUrl: streamUrl(ui, `tag:${tag.name}`),
-        body: tagPage(tag, find, clock.now(), isOwn),
-      })
-    );
+    return ui.show(c, {
+      title: `Tag ${tag.name}`,
+      tone: "idle",
+      section: "templates",
+      path: tagPath(tag.name),
+      jsonUrl,
+      command: commandLines.tag(tag.name),
+      body: tagPage(tag, find, clock.now(), isOwn),
+    });
   });
   registerPromote(app, ui, submissions, find);
   registerRollback(app, ui, submissions, find);

@@ -14,12 +14,11 @@ import { copiesInput, exactSize, FORMATS, type Input } from "../models/inputs.ts
 import { volumePage, volumeSnapshotPath } from "../pages/volume.ts";
 import { unlessUsed, volumeKey, volumePath } from "../pages/volumes.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
-import { redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { callApi } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
-import { createNames } from "../live/names.ts";
+import { createNames } from "../models/lookups.ts";
 
 const NAME: Input = {
   name: "name",
@@ -53,23 +52,20 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/volumes/:name", async (c) => {
     const volume = await findVolume(c);
     const jsonUrl = `/v1/volumes/${encodeURIComponent(volumeKey(volume))}`;
-    return (
-      redirectToJson(c, jsonUrl) ??
-      ui.show(c, {
-        title: `Volume ${volume.name}`,
-        tone: "idle",
-        section: "volumes",
-        path: volumePath(volume, ""),
-        jsonUrl,
-        command: commandLines.of("volume", "info", volumeKey(volume)),
-        body: volumePage(
-          volume,
-          createNames(ui.services),
-          ui.clock.now(),
-          ui.services.nodes.list().length > 1,
-        ),
-      })
-    );
+    return ui.show(c, {
+      title: `Volume ${volume.name}`,
+      tone: "idle",
+      section: "volumes",
+      path: volumePath(volume, ""),
+      jsonUrl,
+      command: commandLines.of("volume", "info", volumeKey(volume)),
+      body: volumePage(
+        volume,
+        createNames(ui.services),
+        ui.clock.now(),
+        ui.services.nodes.list().length > 1,
+      ),
+    });
   });
   registerForm(app, ui, {
     path: "/volumes/:name/resize",

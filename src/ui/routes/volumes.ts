@@ -14,14 +14,14 @@ import {
   volumesPage,
 } from "../pages/volumes.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
-import { pagePath, redirectToJson } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { callApi } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
 import { COPIES, registerVolumeChanges } from "./volume-changes.ts";
 import { takeListPage } from "../models/paging.ts";
-import { createNames } from "../live/names.ts";
+import { createNames } from "../models/lookups.ts";
 
 const LIST = "/ui/volumes";
 
@@ -30,8 +30,6 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   registerVolumeChanges(app, ui);
   app.get("/volumes", async (c) => {
-    const json = redirectToJson(c, "/v1/volumes");
-    if (json !== undefined) return json;
     const { items, unanswered } = await services.volumes.list();
     const list = takeListPage(items, pagePath(c), (volume) => [volumeKey(volume), volume.node_id], {
       columns: VOLUME_COLUMNS,

@@ -10,7 +10,8 @@ import {
 } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { FORMATS, type Input } from "../models/inputs.ts";
-import { sentence, type NoticeCode } from "../models/templates.ts";
+import { sentence } from "../models/templates.ts";
+import type { NoticeCode } from "../models/notices.ts";
 import type { Confirmation } from "../pages/confirm.ts";
 import {
   WEBHOOKS,
@@ -22,7 +23,7 @@ import {
   webhooksPage,
 } from "../pages/webhooks.ts";
 import { actOrAgain, showConfirmation, withNotice } from "./actions.ts";
-import { pagePath, redirectToJson } from "./addresses.ts";
+import { pagePath } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { createSubmissions } from "./submissions.ts";
@@ -64,8 +65,6 @@ const SETTINGS: readonly Input[] = [
 export function registerWebhooks(app: Hono<UiEnv>, ui: Ui): void {
   const { clock } = ui;
   app.get("/webhooks", async (c) => {
-    const json = redirectToJson(c, "/v1/webhooks");
-    if (json !== undefined) return json;
     const { items, unanswered } = await visitorWebhooks(ui, c).list();
     const list = takeListPage(
       items,
@@ -88,18 +87,15 @@ export function registerWebhooks(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/webhooks/:name", async (c) => {
     const hook = await visitorWebhooks(ui, c).info(nameIn(c));
     const jsonUrl = `/v1/webhooks/${encodeURIComponent(hook.name)}`;
-    return (
-      redirectToJson(c, jsonUrl) ??
-      ui.show(c, {
-        title: `${webhookStatus(hook).word}: webhook ${hook.name}`,
-        tone: webhookStatus(hook).tone,
-        section: "webhooks",
-        path: webhookPath(hook.name),
-        jsonUrl,
-        command: commandLines.of("webhook", "info", hook.name),
-        body: webhookPage(hook, clock.now()),
-      })
-    );
+    return ui.show(c, {
+      title: `${webhookStatus(hook).word}: webhook ${hook.name}`,
+      tone: webhookStatus(hook).tone,
+      section: "webhooks",
+      path: webhookPath(hook.name),
+      jsonUrl,
+      command: commandLines.of("webhook", "info", hook.name),
+      body: webhookPage(hook, clock.now()),
+    });
   });
   registerForms(app, ui);
   registerActions(app, ui);

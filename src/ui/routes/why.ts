@@ -11,10 +11,9 @@ import { nothing, type Html } from "../frame/html.ts";
 import type { PageView } from "../frame/layout.ts";
 import { artifactPage } from "../pages/artifact.ts";
 import { reportPage, nodeWhyPage } from "../pages/why.ts";
-import { findJob } from "../live/regions.ts";
+import { findJob, createNames } from "../models/lookups.ts";
 import { status } from "../frame/status.ts";
 import { nodeWhy, sentence } from "../models/templates.ts";
-import { createNames } from "../live/names.ts";
 
 interface ReportView {
   readonly id: string;

@@ -156,7 +156,6 @@ describe("pages about a sandbox", () => {
       },
       path: "/ui/sandboxes",
       sorting: readSorting("/ui/sandboxes", {}),
-      needsMeasuring: false,
     });
     expect(String(await list)).toContain("No response from node-x: no response within 3 s.");
     expect((await textOfPage("/ui/sandboxes/none")).status).toBe(404);

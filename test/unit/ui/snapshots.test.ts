@@ -44,9 +44,10 @@ describe("the list", () => {
   test("has pages that keep the filter", async () => {
     const { app, service } = createUiApp();
     const many = Array.from({ length: 25 }, (_, at) => aSnapshot(`snap-${at}`));
+    const services = withMethods(service.services, { snapshots: fakeSnapshotReads(many) });
     const ui = createUi({
-      ...sandboxDeps(service),
-      services: withMethods(service.services, { snapshots: fakeSnapshotReads(many) }),
+      ...sandboxDeps({ services }),
+      services,
       signIns: openToAll,
       bundleFiles,
       version: "1",
@@ -173,11 +174,12 @@ describe("the forms", () => {
     const { service } = createUiApp();
     let fail: (error: Error) => void = () => undefined;
     const warn = vi.fn();
+    const services = withMethods(service.services, {
+      snapshots: { create: () => new Promise((_resolve, reject) => (fail = reject)) },
+    });
     const ui = createUi({
-      ...sandboxDeps(service),
-      services: withMethods(service.services, {
-        snapshots: { create: () => new Promise((_resolve, reject) => (fail = reject)) },
-      }),
+      ...sandboxDeps({ services }),
+      services,
       signIns: openToAll,
       bundleFiles,
       version: "1",

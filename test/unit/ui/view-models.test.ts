@@ -3,12 +3,11 @@ import * as format from "../../../src/ui/frame/format.ts";
 import { findField, parseForm } from "../../../src/ui/frame/form.ts";
 import { status } from "../../../src/ui/frame/status.ts";
 import { createSubmissions } from "../../../src/ui/routes/submissions.ts";
-import { parsePosition } from "../../../src/ui/live/stream.ts";
+import { noticeText } from "../../../src/ui/models/notices.ts";
 import { commandLines } from "../../../src/ui/models/command-lines.ts";
 import {
   deletePlan,
   jobSentence,
-  noticeText,
   phaseSteps,
   progressText,
   replicaViews,
@@ -134,10 +133,6 @@ describe("texts from unknown values", () => {
     expect(noticeText("job-cancelled")).toBe("The job is being cancelled.");
     expect(noticeText("<b>hello</b>")).toBeUndefined();
     expect(noticeText("constructor")).toBeUndefined();
-  });
-  test("a position in the stream has an event and a log position", () => {
-    expect(parsePosition("ab.12~host-1=7")).toEqual({ event: "ab.12", log: "host-1=7" });
-    expect(parsePosition("")).toEqual({ event: "", log: "" });
   });
 });
 

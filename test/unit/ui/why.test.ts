@@ -87,7 +87,7 @@ test("nodes that do not respond are named, and an error replaces the report", as
     },
   });
   const app = createUi({
-    ...sandboxDeps(service),
+    ...sandboxDeps({ services }),
     services,
     signIns: openToAll,
     bundleFiles,

@@ -6,7 +6,7 @@ import type { Hono, Next } from "hono";
 import { matchedRoutes } from "hono/route";
 import type { RouterRoute } from "hono/types";
 import { tryDecodeURIComponent } from "hono/utils/url";
-import { ownReference, type Role } from "../../../domain/index.ts";
+import { ownReference, reaches, type Caller, type Role } from "../../../domain/index.ts";
 import type { AppContext, AppDeps, AppEnv } from "./ports.ts";
 
 /** `open`: needs no role, because the route shows nothing or checks a secret of its own. */
@@ -98,6 +98,14 @@ export const OPEN = local("open");
 const UNDECLARED = local("admin");
 /** For a change that gets 404 or 405. */
 const UNMATCHED_CHANGE = local("use");
+
+export const requiredRole = ({ project }: Caller, policy: RoutePolicy): RequiredRole =>
+  project === undefined ? policy.role : (policy.projectRole ?? policy.role);
+
+export function hasRole(caller: Caller, policy: RoutePolicy): boolean {
+  const need = requiredRole(caller, policy);
+  return need === "open" || reaches(caller.role, need);
+}
 
 export const isChange = (method: string): boolean =>
   method !== "GET" && method !== "HEAD" && method !== "OPTIONS";

@@ -4,9 +4,9 @@
  * forwards.
  */
 import { timingSafeEqual } from "node:crypto";
-import { AppError, isAppError, reaches, type Caller } from "../../../domain/index.ts";
+import { AppError, isAppError, type Caller } from "../../../domain/index.ts";
 import { needsTokenError, sha256, tokenIn, assertNotSuspended } from "../kit/callers.ts";
-import { routePolicy } from "../kit/route-table.ts";
+import { hasRole, requiredRole, routePolicy } from "../kit/route-table.ts";
 import { type TokenCipher, callerAddress, toPeer } from "../kit/ports.ts";
 import type { AppContext, AppDeps, AuthConfig, Peer } from "../kit/ports.ts";
 import { forwardedCaller } from "../kit/forwarded-caller.ts";
@@ -24,9 +24,8 @@ export const equalSecrets = (a: string, b: string): boolean =>
 
 /** @throws AppError unauthorized without a token, forbidden with one whose role is too small */
 function assertRole(c: AppContext, auth: AuthConfig, caller: Caller): void {
-  const { role, projectRole = role } = routePolicy(c);
-  const need = caller.project === undefined ? role : projectRole;
-  if (need === "open" || reaches(caller.role, need)) return;
+  if (hasRole(caller, routePolicy(c))) return;
+  const need = requiredRole(caller, routePolicy(c));
   if (caller.actor === "anonymous") throw needsTokenError(auth);
   throw new AppError(
     "forbidden",

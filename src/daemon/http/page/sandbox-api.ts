@@ -41,32 +41,52 @@ export interface SandboxApiDeps {
 
 const JSON_TYPE = "application/json";
 
-export function createSandboxApi({ services, relay, fetch }: SandboxApiDeps): SandboxApi {
-  return {
-    async send(id, call) {
-      const path = `/v1/${call.collection ?? "sandboxes"}/${encodeURIComponent(id)}${call.path ?? ""}`;
-      const { caller, from, body, method = "GET", signal } = call;
-      const onBehalfOf = { caller, from, via: services.nodeId };
-      const headers: Record<string, string> =
-        body === undefined ? {} : { "content-type": call.contentType ?? JSON_TYPE };
-      const reference = ownReference(caller.project, id);
-      const kind = call.collection === "volumes" ? "volume" : "sandbox";
-      const isDeletion = method === "DELETE" && !call.path;
-      const node = relay && (await findObjectNode(relay, kind, reference, isDeletion));
-      if (node !== undefined && relay !== undefined) {
-        const remote = { method, path, headers, body: toNodeBody(body), onBehalfOf, signal };
-        return toWebResponse(await requestMember(relay, node, remote));
-      }
-      const request = new Request(`http://localhost${path}`, {
-        method,
-        headers: { ...headers, ...memberHeaders(onBehalfOf) },
-        ...(body === undefined ? {} : { body, duplex: "half" }),
-        ...(signal === undefined ? {} : { signal }),
-      });
-      return fetch(request, { listener: "member" });
-    },
-  };
+interface OnBehalfCall extends Visitor, Pick<SandboxCall, "body" | "contentType" | "signal"> {
+  readonly method: string;
+  /** With its query. */
+  readonly path: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  /** The object whose node serves the request. Default: this node does. */
+  readonly target?: { kind: "sandbox" | "volume"; reference: string; isDeleted: boolean };
 }
+
+/** @throws AppError peer_unreachable when the target's node does not respond */
+export async function sendOnBehalf(
+  { services, relay, fetch }: SandboxApiDeps,
+  { caller, from, method, path, body, signal, target, ...call }: OnBehalfCall,
+): Promise<Response> {
+  const onBehalfOf = { caller, from, via: services.nodeId };
+  const type = body === undefined ? undefined : { "content-type": call.contentType ?? JSON_TYPE };
+  const headers = { ...call.headers, ...type };
+  if (relay !== undefined && target !== undefined) {
+    const reference = ownReference(caller.project, target.reference);
+    const node = await findObjectNode(relay, target.kind, reference, target.isDeleted);
+    const remote = { method, path, headers, onBehalfOf, signal };
+    if (node !== undefined)
+      return toWebResponse(await requestMember(relay, node, { ...remote, body: toNodeBody(body) }));
+  }
+  const request = new Request(`http://localhost${path}`, {
+    method,
+    headers: { ...headers, ...memberHeaders(onBehalfOf) },
+    ...(body === undefined ? {} : { body, duplex: "half" }),
+    ...(signal === undefined ? {} : { signal }),
+  });
+  return fetch(request, { listener: "member" });
+}
+
+export const createSandboxApi = (deps: SandboxApiDeps): SandboxApi => ({
+  send: (id, { collection, method = "GET", path = "", ...call }) =>
+    sendOnBehalf(deps, {
+      ...call,
+      method,
+      path: `/v1/${collection ?? "sandboxes"}/${encodeURIComponent(id)}${path}`,
+      target: {
+        kind: collection === "volumes" ? "volume" : "sandbox",
+        reference: id,
+        isDeleted: method === "DELETE" && path === "",
+      },
+    }),
+});
 
 const toNodeBody = (body: SandboxCall["body"]) =>
   typeof body === "object"

@@ -1,8 +1,8 @@
 /** Small parts that every page uses. None of them has an id. */
-import { html, join, nothing, type Html } from "../frame/html.ts";
-import { icon } from "../frame/icons.ts";
-import { absoluteTime, parseTime, relativeTime } from "../frame/format.ts";
-import type { Status } from "../frame/status.ts";
+import { html, join, nothing, type Html } from "./html.ts";
+import { icon } from "./icons.ts";
+import { absoluteTime, parseTime, relativeTime } from "./format.ts";
+import type { Status } from "./status.ts";
 
 /** Shows a state as word, shape and colour. */
 export const statusMark = (state: Status): Html =>
@@ -82,7 +82,7 @@ export const confirmLink = (href: string, text: Html | string, kind = ""): Html 
     hx-get="${href}"
     hx-select="#confirm"
     hx-target="#dialog"
-    hx-swap="innerHTML"
+    hx-swap="innerHTML ignoreTitle:true"
     >${text}</a
   >`;
 

@@ -1,0 +1,68 @@
+/** Pages about the nodes and their cluster. */
+import type { Hono } from "hono";
+import { pagePath } from "./addresses.ts";
+import { isOfProject } from "../frame/access.ts";
+import { commandLines } from "../models/command-lines.ts";
+import { takeListPage } from "../models/paging.ts";
+import type { Ui, UiEnv } from "./context.ts";
+import { clusterPage } from "../pages/cluster.ts";
+import { NODE_COLUMNS, nodePage, nodesPage } from "../pages/nodes.ts";
+import { createNames } from "../models/lookups.ts";
+import { loadSandboxList } from "./sandboxes.ts";
+import { nodeStatus } from "../frame/status.ts";
+
+export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
+  const { services, clock } = ui;
+  app.get("/nodes", async (c) => {
+    const nodes = services.nodes.list();
+    const list = takeListPage(
+      nodes,
+      pagePath(c),
+      (node) => [node.node_id, node.driver, node.version],
+      { columns: NODE_COLUMNS },
+    );
+    return ui.show(c, {
+      title: "Nodes",
+      tone: "idle",
+      section: "nodes",
+      path: list.path,
+      jsonUrl: "/v1/nodes",
+      command: commandLines.nodes(),
+      body: nodesPage(nodes, list, clock.now()),
+    });
+  });
+  app.get("/nodes/:id", async (c) => {
+    const node = services.nodes.get(c.req.param("id"));
+    const name = node.node_id === services.nodeId ? "self" : node.node_id;
+    const list = await loadSandboxList(ui, c, node.node_id);
+    const isOperator = !isOfProject(c.get("access"));
+    return ui.show(c, {
+      title: `${nodeStatus(node).word}: node ${node.node_id}`,
+      tone: nodeStatus(node).tone,
+      section: "nodes",
+      path: list.path,
+      jsonUrl: `/v1/nodes/${name}`,
+      command: commandLines.sandboxes(node.node_id),
+      extras: ["graphScript"],
+      body: nodePage(node, list, {
+        isOperator,
+        drain:
+          isOperator && node.drained ? await services.cluster.contents(node.node_id) : undefined,
+      }),
+    });
+  });
+  app.get("/cluster", async (c) => {
+    await services.status.caughtUp?.();
+    const view = services.cluster.view();
+    const isWell = view.quorum.available && view.divergence.length === 0;
+    return ui.show(c, {
+      title: view.quorum.available ? "Cluster" : "No quorum: cluster",
+      tone: view.quorum.available ? (isWell ? "idle" : "warn") : "bad",
+      section: "cluster",
+      path: "/ui/cluster",
+      jsonUrl: "/v1/cluster",
+      command: commandLines.cluster(),
+      body: clusterPage(view, services.artifacts.swarms(), createNames(services), clock.now()),
+    });
+  });
+}
