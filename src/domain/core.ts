@@ -60,6 +60,7 @@ export * from "./sandbox/sandbox-end.ts";
 export * from "./node/accelerator.ts";
 export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";
+export * from "./node/node-state.ts";
 export * from "./node/storage-state.ts";
 export * from "./node/storage-text.ts";
 export * from "./base/text.ts";

@@ -179,6 +179,7 @@ export * from "./node/accelerator-report.ts";
 export * from "./node/kvm-diagnosis.ts";
 export * from "./node/guest-support.ts";
 export * from "./node/node-fact.ts";
+export * from "./node/node-state.ts";
 export * from "./node/node-labels.ts";
 export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";

@@ -6,6 +6,7 @@ import {
   lossAdvice,
   lossSummary,
   lostNames,
+  memberState,
   reachTexts,
   guestGroupTexts,
 } from "../../domain/core.ts";
@@ -75,7 +76,7 @@ export const reachText = ({ addresses }: ClusterView): Output =>
 
 const memberRow = (member: MemberView): string[] => [
   member.self ? `${member.node_id} *` : member.node_id,
-  member.drained ? "DRAINED" : memberState(member),
+  memberState(member),
   member.voter ? "yes" : "no",
   `${member.ready}/${member.wanted} ${member.coverage_pct}%`,
   member.in_sync === null ? "" : member.in_sync ? "yes" : "NO",
@@ -83,9 +84,6 @@ const memberRow = (member: MemberView): string[] => [
   String(member.leads),
   member.version,
 ];
-
-const memberState = (member: MemberView): string =>
-  member.liveness === "alive" && !member.warm ? "WARMING" : member.liveness.toUpperCase();
 
 const divergenceLines = (divergence: Divergence, self: string): string[] => [
   `${self} and ${divergence.node_id} have disagreed since ${divergence.since} ${differingOn(divergence)}` +

@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { describeAccelerator, formatBytes } from "../../domain/core.ts";
+import { describeAccelerator, formatBytes, nodeState } from "../../domain/core.ts";
 import type { NodeFact } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
@@ -27,9 +27,6 @@ export function registerNode(program: Command, context: CliContext): void {
       }),
     );
 }
-
-const nodeState = (node: NodeFact): string =>
-  node.drained ? "DRAINED" : node.healthy ? "HEALTHY" : "UNHEALTHY";
 
 const labelsText = ({ labels }: NodeFact): string | undefined =>
   labels &&

@@ -8,11 +8,12 @@ import {
   lossAdvice,
   lossSummary,
   lostNames,
+  memberState,
   type ClusterView,
   type MemberView,
   type SwarmView,
 } from "../../domain/index.ts";
-import { isSpreading, memberStatus, messagesSentence, sessionStatus } from "../models/cluster.ts";
+import { isSpreading, messagesSentence, sessionStatus } from "../models/cluster.ts";
 import { count, formatDuration } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sentenceCase, status, type Status } from "../frame/status.ts";
@@ -103,7 +104,7 @@ const memberRow = (member: MemberView, now: number): Html => {
   const { node_id: id } = member;
   const verb = member.drained ? "undrain" : "drain";
   return html`<tr id="member-${id}">
-    <td>${statusMark(memberStatus(member))}</td>
+    <td>${statusMark(status(memberState(member)))}</td>
     <th scope="row"><a class="row" href="/ui/nodes/${id}">${id}</a></th>
     <td>${member.voter ? "voter" : nothing}</td>
     <td>

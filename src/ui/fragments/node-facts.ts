@@ -2,7 +2,8 @@ import { reportAccelerator, type NodeFact } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
-import { nodeSentence, sentence, storageText } from "../models/templates.ts";
+import { nodeSentence } from "../models/nodes.ts";
+import { sentence, storageText } from "../models/templates.ts";
 import { acceleratorCell } from "./accelerators.ts";
 import {
   confirmLink,

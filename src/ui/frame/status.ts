@@ -2,7 +2,7 @@
  * Defines word, shape and colour of every state, so that colour is never the only sign. The word is
  * the state's name in the API and CLI, in sentence case.
  */
-import { waitsForKvm, type WithAccelerator } from "../../domain/index.ts";
+import { nodeState, waitsForKvm, type WithAccelerator } from "../../domain/index.ts";
 
 export type Tone = "ok" | "busy" | "warn" | "bad" | "idle";
 export type Shape =
@@ -86,9 +86,8 @@ export function sandboxStatus(state: string): Status {
 
 /** Returns a node's worst state. */
 export function nodeStatus(node: { healthy: boolean; drained: boolean } & WithAccelerator): Status {
-  if (!node.healthy) return status("UNHEALTHY");
-  if (waitsForKvm(node)) return { ...status("FAILED"), word: "Waiting for KVM" };
-  return status(node.drained ? "DRAINED" : "HEALTHY");
+  const isWaiting = node.healthy && waitsForKvm(node);
+  return isWaiting ? { ...status("FAILED"), word: "Waiting for KVM" } : status(nodeState(node));
 }
 
 /** In the order of the legend and the help page. */

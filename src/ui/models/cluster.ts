@@ -5,7 +5,6 @@
 import {
   differingOn,
   type ClusterView,
-  type MemberView,
   type RemovalCost,
   type SwarmView,
   type TemplateInfo,
@@ -13,14 +12,6 @@ import {
 import { count, formatSize, formatRate, parseTime, roughDuration } from "../frame/format.ts";
 import { status, type Status } from "../frame/status.ts";
 import { templateName } from "./templates.ts";
-
-/** Returns a member's worst state. */
-export function memberStatus(member: MemberView): Status {
-  if (member.liveness === "dead") return status("DEAD");
-  if (member.liveness === "suspect") return status("SUSPECT");
-  if (member.drained) return status("DRAINED");
-  return status(member.warm ? "ALIVE" : "WARMING");
-}
 
 /** Summarises which nodes are up, and whether changes are possible. */
 export function clusterSentence(view: ClusterView): string {

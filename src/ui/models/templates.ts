@@ -9,12 +9,10 @@ import {
   IMAGE_JOB_PHASES,
   durationText,
   isActiveJob,
-  nodeCapabilities,
   outcomeText,
   phaseOrdinal,
   reachedPercent,
   replicaState,
-  waitsForKvm,
 } from "../../domain/index.ts";
 import type {
   SleepSetting,
@@ -394,17 +392,6 @@ export const sentence = (message: string): string =>
     : `${message.charAt(0).toUpperCase()}${message.slice(1).replace(/(?<!\.)\.+$/, "")}.`;
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
-
-/** Explains whether a node accepts work. */
-export function nodeSentence(node: NodeFact): string {
-  if (!node.healthy) return `Unhealthy: ${failure(node.driver_detail)}.`;
-  if (waitsForKvm(node))
-    return "Waiting for KVM. It starts and resumes no sandbox, and keeps their memory.";
-  if (node.drained) return "Drained. It accepts no new work and keeps its data.";
-  return nodeCapabilities(node).runsGuests
-    ? `Healthy. It builds templates and runs sandboxes with the ${node.driver} driver.`
-    : `Healthy. It builds and delivers templates, but boots no guests (driver ${node.driver}).`;
-}
 
 /** Explains the storage mode; blank if everything is normal. */
 export const storageMeaning = (storage: NodeFact["storage"]): string =>

@@ -3,7 +3,7 @@ import { html, type Html } from "../frame/html.ts";
 import type { JobNameLookup } from "../fragments/job-row.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { healthStrip } from "../fragments/health-strip.ts";
-import { nodeSentence } from "../models/templates.ts";
+import { nodeSentence } from "../models/nodes.ts";
 import { activeJobs, attentionList, recentTemplates, tiles } from "../fragments/overview-parts.ts";
 
 export const overviewPage = (
