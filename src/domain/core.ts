@@ -51,6 +51,7 @@ export * from "./guest/commands/prompt.ts";
 export * from "./guest/commands/sandbox-log.ts";
 export * from "./guest/commands/attachment-limits.ts";
 export * from "./records/provenance-text.ts";
+export * from "./records/quantities.ts";
 export * from "./template/replica.ts";
 export * from "./template/resource-text.ts";
 export * from "./access/ownership.ts";

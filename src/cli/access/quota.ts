@@ -1,9 +1,9 @@
 /** The options that set a project's limits, and `project quota`, which shows their use. */
 import { InvalidArgumentError, type Command } from "commander";
-import { durationText, formatBytes, parseSizeBytes } from "../../domain/core.ts";
+import { QUANTITIES, durationText, formatBytes } from "../../domain/core.ts";
 import type { Quota, QuotaStatus } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { mebibytes, orWord, wholeSeconds } from "../kit/quantities.ts";
+import { orWord, toParser, wholeSeconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
 import type { Output } from "../../client/api/plain-text.ts";
 
@@ -13,12 +13,6 @@ const NONE = "none";
 function wholeNumber(text: string): number {
   if (/^\d{1,9}$/.test(text)) return Number(text);
   throw new InvalidArgumentError("must be a whole number.");
-}
-
-function size(text: string): number {
-  const bytes = /^0+$/.test(text) ? 0 : parseSizeBytes(text, MIB);
-  if (bytes !== undefined) return Math.floor(bytes);
-  throw new InvalidArgumentError("must be MiB, a size such as 512m or 20g.");
 }
 
 interface LimitOption {
@@ -44,7 +38,7 @@ const OPTIONS = {
     field: "max_memory_mib",
     flags: "--max-memory <size>",
     help: "memory of its running sandboxes together, in MiB or such as 16g",
-    parse: mebibytes,
+    parse: toParser(QUANTITIES.memoryQuota),
     format: (mib) => formatBytes(mib * MIB),
     used: "memory_mib",
   },
@@ -60,7 +54,7 @@ const OPTIONS = {
     field: "max_disk_bytes",
     flags: "--max-disk <size>",
     help: "disk for its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds, in MiB or such as 50g",
-    parse: size,
+    parse: toParser(QUANTITIES.diskQuota),
     format: (bytes) => formatBytes(bytes),
     used: "disk_bytes",
   },

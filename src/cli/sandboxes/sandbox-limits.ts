@@ -1,8 +1,9 @@
 /** Flags for a sandbox's hard limits. */
-import { InvalidArgumentError, type Command } from "commander";
-import { parseSizeBytes } from "../../domain/core.ts";
+import type { Command } from "commander";
+import { QUANTITIES } from "../../domain/core.ts";
 import type { SandboxLimits } from "../../domain/index.ts";
 import { positive } from "../kit/create-options.ts";
+import { toParser } from "../kit/quantities.ts";
 
 export interface LimitFlags {
   readonly cpuLimit?: number;
@@ -11,12 +12,7 @@ export interface LimitFlags {
   readonly networkRate?: number;
 }
 
-/** Accepts `10m` and `10MiB/s`. */
-export function bytesPerSecond(text: string): number {
-  const bytes = parseSizeBytes(text.replace(/\/s$/, ""), 1);
-  if (bytes !== undefined && bytes >= 1) return Math.floor(bytes);
-  throw new InvalidArgumentError("must be bytes in a second, such as 500k or 20MiB.");
-}
+export const bytesPerSecond = toParser(QUANTITIES.bytesPerSecond);
 
 export const addLimitFlags = (command: Command): Command =>
   command

@@ -1,9 +1,10 @@
 /** `volume`: folders that outlive sandboxes. */
-import { InvalidArgumentError, type Command } from "commander";
-import { formatBytes, parseSizeBytes, qualifiedName } from "../../domain/core.ts";
+import type { Command } from "commander";
+import { QUANTITIES, formatBytes, qualifiedName } from "../../domain/core.ts";
 import type { VolumeInfo, VolumeMount } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
+import { toParser } from "../kit/quantities.ts";
 import { usedText, usersText } from "../lists/cells.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { json, lines, table } from "../kit/table.ts";
@@ -19,11 +20,7 @@ Examples:
   templatecenter volume list
 `;
 
-function size(text: string): number {
-  const bytes = parseSizeBytes(text);
-  if (bytes !== undefined) return bytes;
-  throw new InvalidArgumentError("must be a size such as 512MiB or 10GiB.");
-}
+const size = toParser(QUANTITIES.volumeSize);
 
 /** Describes the volumes of a sandbox as the option names them. */
 export const mountsText = (

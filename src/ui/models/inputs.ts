@@ -5,13 +5,11 @@
 import type { ZodType } from "zod";
 import {
   AppError,
-  durationProblem,
+  QUANTITIES,
   errorText,
-  parseDurationMs,
   parseHttpRule,
   parseSecretRule,
   parseSecretUse,
-  parseSizeBytes,
   shellWord,
   formatProblems,
   replaceMentions,
@@ -91,29 +89,11 @@ const rulesFormat = (parseRule: typeof parseHttpRule): Format =>
     return rules;
   });
 
-const readBytes = (text: string): number | undefined => (text === "0" ? 0 : parseSizeBytes(text));
-const MIB = 1024 ** 2;
-const SIZE = "must be a size such as 512Mi or 10Gi";
-
 export const FORMATS = {
+  ...QUANTITIES,
   count: {
     read: (text) => (/^\d{1,15}$/.test(text) ? Number(text) : undefined),
     expected: "must be a whole number",
-  },
-  bytes: { read: readBytes, expected: SIZE },
-  mebibytes: {
-    read(text) {
-      const bytes = readBytes(text);
-      return bytes === undefined ? undefined : Math.ceil(bytes / MIB);
-    },
-    expected: SIZE,
-  },
-  seconds: {
-    read(text) {
-      const ms = parseDurationMs(text, 1_000);
-      return ms === undefined ? undefined : Math.ceil(ms / 1_000);
-    },
-    expected: (text) => durationProblem(text, "must be a duration such as 90s, 15m or 7d", 1_000),
   },
   pairs: {
     read(text) {
@@ -149,7 +129,7 @@ export const copiesInput = (hint: string): Input => ({
   flag: "--copies",
 });
 
-/** Writes a size so that `FORMATS.bytes` reads exactly the same number. */
+/** Writes a size so that `FORMATS` read exactly the same number. */
 export function exactSize(bytes: number): string {
   if (bytes === 0) return "0";
   const units = ["Ti", "Gi", "Mi", "Ki"].map((name, at) => [name, 1024 ** (4 - at)] as const);

@@ -9,7 +9,7 @@ type Limit = keyof {
 const KINDS = {
   count: { format: FORMATS.count, write: String },
   mebibytes: { format: FORMATS.mebibytes, write: (mib: number) => exactSize(mib * 1024 ** 2) },
-  bytes: { format: FORMATS.bytes, write: exactSize },
+  bytes: { format: FORMATS.diskQuota, write: exactSize },
   seconds: { format: FORMATS.seconds, write: durationText },
 } as const;
 

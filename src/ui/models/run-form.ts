@@ -231,7 +231,7 @@ export const runOptions = (
       name: "limits.disk_bytes_per_s",
       label: "Disk rate",
       hint: "In a second, such as 50Mi",
-      format: FORMATS.bytes,
+      format: FORMATS.bytesPerSecond,
       flag: "--disk-rate",
     },
     {
@@ -245,7 +245,7 @@ export const runOptions = (
       name: "limits.network_bytes_per_s",
       label: "Network rate",
       hint: "In a second, such as 10Mi",
-      format: FORMATS.bytes,
+      format: FORMATS.bytesPerSecond,
       flag: "--network-rate",
     },
   ],

@@ -86,7 +86,7 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
             label: "Size",
             hint,
             required: true,
-            format: FORMATS.bytes,
+            format: FORMATS.volumeSize,
             flag: "",
           },
         ],
@@ -161,7 +161,7 @@ function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
         command: `volume create --from ${volumeKey(volume)}:${name}`,
         inputs: [
           { ...NAME, required: true },
-          { name: "size_bytes", label: "Size", hint, format: FORMATS.bytes, flag: "--size" },
+          { name: "size_bytes", label: "Size", hint, format: FORMATS.volumeSize, flag: "--size" },
         ],
       };
     },

@@ -72,7 +72,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
           name: "size_bytes",
           label: "Size",
           hint: "Default: 10Gi, or less under a small quota. It takes space only as it is filled",
-          format: FORMATS.bytes,
+          format: FORMATS.volumeSize,
           flag: "--size",
         },
         {

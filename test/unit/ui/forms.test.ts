@@ -113,7 +113,7 @@ test.each(["a 'b", 'a "b', "a \\", "a | b", 'echo "$HOME"', "ls *"])(
 );
 
 test.each([0, 1, 12_345, 2 ** 20, 3 * 2 ** 39])("a limit of %d bytes survives an edit", (bytes) => {
-  expect(FORMATS.bytes.read(exactSize(bytes))).toBe(bytes);
+  expect(FORMATS.diskQuota.read(exactSize(bytes))).toBe(bytes);
 });
 
 test("a resize sends only what was typed, and a wrong size gets the form again", async () => {
