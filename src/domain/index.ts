@@ -188,6 +188,7 @@ export * from "./node/storage-text.ts";
 export * from "./node/storage-status.ts";
 export * from "./records/artifact-schema.ts";
 export * from "./records/artifact.ts";
+export * from "./records/quantities.ts";
 export * from "./records/job-schema.ts";
 export * from "./records/job-wait.ts";
 export * from "./records/job.ts";
