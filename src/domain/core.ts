@@ -59,6 +59,7 @@ export * from "./access/roles.ts";
 export * from "./sandbox/node-contents-text.ts";
 export * from "./sandbox/sandbox-end.ts";
 export * from "./node/accelerator.ts";
+export * from "./node/data-folder-parts.ts";
 export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";
 export * from "./node/node-state.ts";

@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import {
   mkdtempSync,
@@ -8,7 +9,7 @@ import {
   truncateSync,
   writeFileSync,
 } from "node:fs";
-import { mkdir, open, rename, writeFile } from "node:fs/promises";
+import { link, mkdir, open, rename, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -155,5 +156,34 @@ describe("the thread", () => {
       const failed = { code: "internal", cause: { message: "a bug" } };
       await expect(own.readManifest(path)).rejects.toMatchObject(failed);
     }
+  });
+});
+
+it("folders are measured as du does, and each file counts for one group", async () => {
+  const root = join(dir, "measured");
+  const at = (name: string) => join(root, name);
+  for (const name of ["first/inner", "second", "../elsewhere"])
+    await mkdir(at(name), { recursive: true });
+  await link(path, at("first/sparse"));
+  await link(path, at("second/link"));
+  await symlink(at("../elsewhere"), at("moved"));
+  await symlink(root, at("second/circle"));
+  for (const name of ["first/inner/file", "moved/file", "loose"])
+    await writeFile(at(name), randomBytes(100_000));
+  await writeFile(Buffer.concat([Buffer.from(at("second/")), Buffer.from([0xff])]), "not UTF-8");
+  const du = (...names: string[]) =>
+    execFileSync("du", ["-s", "-B1", ...names], { cwd: root, encoding: "utf8" })
+      .trim()
+      .split("\n")
+      .map((line) => Number.parseInt(line));
+  const [inner, first, second, moved, rest] = du("first/inner", "first", "second", "moved/", ".");
+  const groups = [["first"], ["second", "missing"], ["first/inner"], ["moved"], ["."]];
+  expect(await bulk.measureFolders(groups.map((names) => names.map(at)))).toEqual({
+    bytes: [first, second, inner, moved, rest],
+  });
+  await symlink("loop", at("loop"));
+  expect(await bulk.measureFolders([[at("loop")]])).toEqual({
+    bytes: [0],
+    problem: expect.stringContaining("loop"),
   });
 });

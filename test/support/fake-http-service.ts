@@ -792,8 +792,9 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       },
     },
     storage: {
-      list: () => aStorageList(),
       refresh: async () => aStorageList(),
+      measure: async () => aStorageList(),
+      measureTemplate: async () => ({ items: [], unmeasured: [] }),
     },
     nodes: {
       list: () => [aNode()],

@@ -3,6 +3,7 @@ import {
   chunkStoreText,
   formatBytes,
   consumersText,
+  describeParts,
   imagePacksText,
   largestImagesText,
   largestObjectsText,
@@ -17,14 +18,32 @@ import type { Output } from "../../client/api/plain-text.ts";
 export function registerStorage(program: Command, context: CliContext): void {
   const { io } = context;
   withJson(program.command("storage"))
-    .description("show how full each node's disk is, what it still accepts, and its largest users")
-    .option("--refresh", "query every node now")
+    .description(
+      "show how full each node's disk is, what it still accepts, and what takes the space",
+    )
+    .option("--refresh", "make every node measure again")
     .action(async (flags: { json?: boolean; refresh?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const list = await client.call("GET /v1/storage", { query: { refresh: flags.refresh } });
         io.out(flags.json === true ? json(list) : storageText(list));
       }),
     );
+}
+
+const formatTime = (seconds: number): string => new Date(seconds * 1_000).toISOString();
+
+function dataFolderText({ node_id, data_folder: folder }: StorageList["items"][number]): Output {
+  if (folder === undefined) return "";
+  const { bytes, measured_at, problem } = folder;
+  return [
+    "\n",
+    `the data folder of ${node_id} takes ${formatBytes(bytes)}, as of ${formatTime(measured_at)}\n`,
+    table(
+      ["PART", "SIZE"],
+      describeParts([folder]).map((part) => [part.name, formatBytes(part.bytes)]),
+    ),
+    problem === undefined ? "" : `some files were not measured: ${problem}\n`,
+  ];
 }
 
 function storageText({ items, error }: StorageList): Output {
@@ -38,7 +57,7 @@ function storageText({ items, error }: StorageList): Output {
       formatBytes(report.total_bytes),
       String(report.volume_count ?? "-"),
       String(report.snapshot_count ?? "-"),
-      new Date(report.last_updated_at * 1_000).toISOString(),
+      formatTime(report.last_updated_at),
       report.last_error || "-",
     ]),
   );
@@ -67,5 +86,5 @@ function storageText({ items, error }: StorageList): Output {
     ];
   });
   const missing = error === undefined ? "" : ["\n", `some nodes did not respond: ${error}\n`];
-  return [rows, held, caches, chunks, largest, packs, missing];
+  return [rows, held, caches, chunks, largest, packs, items.map(dataFolderText), missing];
 }

@@ -1899,11 +1899,11 @@ export interface Routes {
     };
     response: History;
   };
-  /** The storage of every node. Nodes with an old or unknown state are queried first */
+  /** The storage of every node, and what takes the space of its data folder */
   "GET /v1/storage": {
     request: {
       query?: {
-        /** query all nodes */
+        /** query all nodes, also those that seem to be down, and reuse no measurement */
         refresh?: boolean | undefined;
       };
     };
@@ -9100,6 +9100,17 @@ export type StorageList = {
     node_ip: string;
     healthy: boolean;
     writable: boolean;
+    /** what takes the space of the data folder; absent if the node has not reported it */
+    data_folder?: {
+      /** allocated space, as `du` counts it */
+      bytes: number;
+      /** bytes by part, which add up to `bytes`. A file with hard links in several parts counts for the first: base_snapshots, images, saved_guests, snapshots, build_cache, volumes, running_sandboxes, paused_sandboxes, stopped_sandboxes, copies, uploads, work, logs, catalog, spare_space, guest_files, other */
+      parts: Record<string, number>;
+      /** Unix time in seconds */
+      measured_at: number;
+      /** why some files could not be measured */
+      problem?: string;
+    };
   }>;
   error?: string;
 };

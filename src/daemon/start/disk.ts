@@ -1,7 +1,7 @@
 /** The part of the composition root that keeps the disk from filling up. */
 import { join } from "node:path";
 import { isDiskFull, CHUNK_STORE_FOLDER } from "../../domain/index.ts";
-import { BASES_FOLDER } from "../../runtime/vm/folders/sandbox-folders.ts";
+import { BASES_FOLDER, POOL_FOLDER } from "../../runtime/vm/folders/sandbox-folders.ts";
 import { commitDeletions } from "../../system/file-systems.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
 import { ImageDrops } from "../control/artifacts/image-drops.ts";
@@ -10,6 +10,8 @@ import { DiskGuard } from "../control/disk/guard.ts";
 import { createOrphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
+import { createDataFolderMeter } from "../control/disk/data-folder-use.ts";
+import { measureTemplate } from "../control/disk/template-use.ts";
 import { RESYNC_MS, type WorkQueue } from "../../system/work/work-queue.ts";
 import type { State, Closers, HostState } from "./state.ts";
 import type { Work } from "./builds.ts";
@@ -32,13 +34,15 @@ import { createMerges } from "./content.ts";
 export function createDisk(
   state: HostState,
   runtime: Runtime,
-  { cleanup, origins, files }: Work,
+  { cleanup, origins, files, buildDisks }: Work,
   cache: StepCache,
 ) {
   const { content, spareSpace, imageSupply, config, log, clock, metrics, nodeId, catalog } = state;
   const { records, facts, dataDir, store, nodes, isInTouch, catchUp, dirs, meter } = state;
   const { volumes, pins, artifactHolds, preexisting, mounts, cluster, chunks, onDemand } = state;
-  const { replicas, transfers } = runtime;
+  const { replicas, sandboxes, transfers } = runtime;
+  const basesDir = join(dirs.sandboxes, BASES_FOLDER);
+  const poolDir = join(dirs.sandboxes, POOL_FOLDER);
   const known = createDataLayout({
     catalog,
     records,
@@ -145,14 +149,27 @@ export function createDisk(
       join(dirs.artifacts, "sha256"),
       join(dirs.artifacts, CHUNK_STORE_FOLDER),
       dirs.builds,
-      join(dirs.sandboxes, BASES_FOLDER),
+      basesDir,
       ...listContentFolders(dataDir),
     ],
     collectFiles: () => collectPrunedFiles(reclaiming, [dirs.artifacts, dirs.builds]),
   });
+  const measureDataFolder = createDataFolderMeter({
+    clock,
+    dataDir,
+    basesDir,
+    poolDir,
+    sandboxes,
+    replicas,
+    buildDisks,
+    measureFolders: state.bulk.measureFolders,
+  });
+  const templateUse = { records, store, content, basesDir, poolDir, templatesDir: dirs.templates };
   let isStarted = false;
   const diskCleanup: DiskCleanup = {
     isStarted: () => isStarted,
+    measureDataFolder: (force) => measureDataFolder({ force }),
+    measureTemplate: (id, withFreed) => measureTemplate(templateUse, id, withFreed),
     reclaimable: (sweep, name) => collectGarbage(gc, sweep, name),
     pruner,
     spareSpace,

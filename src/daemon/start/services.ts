@@ -61,6 +61,7 @@ import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
 import type { MembershipActions, SharedPort, Transport } from "../../gossip/index.ts";
 import type { DiskRpc } from "../control/disk/disk-rpc.ts";
+import { createTemplateDiskView } from "../control/disk/template-view.ts";
 import { createStorageView } from "../control/disk/view.ts";
 import { createSuspensionService } from "../control/access/suspension-service.ts";
 
@@ -422,7 +423,15 @@ export function createControl(
       templates: templateService,
       graceMs: config.artifact_grace_ms,
     }),
-    storage: createStorageView({ clock, nodes, diskRpc }),
+    storage: {
+      ...createStorageView({ clock, nodes, isUp, diskRpc }),
+      measureTemplate: createTemplateDiskView({
+        nodes,
+        isUp,
+        diskRpc,
+        getTemplate: (id) => templateService.get(id),
+      }),
+    },
     nodes: nodeService,
     cluster: { ...clusterService, moveAndLeave: ({ timeout_s }) => leaving.run(timeout_s) },
     accessTokens,

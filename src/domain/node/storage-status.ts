@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
+import { DATA_FOLDER_PARTS } from "./data-folder-parts.ts";
 import { storageState } from "./storage-state.ts";
 
 /**
@@ -132,6 +133,20 @@ export const storageSchema = z.object({
 });
 export type NodeStorage = z.infer<typeof storageSchema>;
 
+/** No part of the node's fact, because a node measures its folder only on request. */
+export const dataFolderSchema = z.object({
+  bytes: z.number().nonnegative().describe("allocated space, as `du` counts it"),
+  parts: z
+    .record(z.string(), z.number().nonnegative())
+    .describe(
+      "bytes by part, which add up to `bytes`. A file with hard links in several parts counts for " +
+        `the first: ${Object.keys(DATA_FOLDER_PARTS).join(", ")}`,
+    ),
+  measured_at: z.number().int().nonnegative().describe("Unix time in seconds"),
+  problem: z.string().optional().describe("why some files could not be measured"),
+});
+export type DataFolderUse = z.infer<typeof dataFolderSchema>;
+
 export const storageStatusSchema = storageSchema.extend({
   node_id: z.string(),
   node_ip: z.string(),
@@ -139,6 +154,9 @@ export const storageStatusSchema = storageSchema.extend({
   healthy: z.boolean(),
   /** True when the node accepts snapshots, rollbacks, commits and imports. */
   writable: z.boolean(),
+  data_folder: dataFolderSchema
+    .optional()
+    .describe("what takes the space of the data folder; absent if the node has not reported it"),
 });
 
 /** All nodes by id. `error` is the first failure to get a node's state. */
@@ -224,7 +242,7 @@ function withoutWriteError(last: NodeStorage | undefined): Partial<NodeStorage> 
   return rest;
 }
 
-/** An older state is refreshed before it is shown. */
+/** `doctor` and CubeSandbox's route refresh an older state. */
 export const STORAGE_TTL_SECONDS = 600;
 
 /**

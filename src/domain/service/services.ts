@@ -16,6 +16,7 @@ import type { TemplateService } from "./template-service.ts";
 import type { VolumeService } from "./volume-service.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { StorageList } from "../node/storage-status.ts";
+import type { TemplateDisk } from "../node/template-disk.ts";
 import type { QuotaStatus } from "../access/quota.ts";
 import type { UsageReport, UsageRequest } from "../access/usage.ts";
 import type { AuditPage, AuditReport, AuditRequest } from "../access/audit.ts";
@@ -51,10 +52,15 @@ export interface NodeService {
 
 /** The disks of all nodes. */
 export interface StorageService {
-  /** Every node's storage as this node knows it. */
-  list(): StorageList;
-  /** Like `list`, after querying the nodes whose state is old or unknown, or all with `force`. */
+  /** Lists all nodes, after querying those whose state is old or unknown, or all with `force`. */
   refresh(options: { force: boolean }): Promise<StorageList>;
+  /**
+   * Lists all nodes as of the last seconds, with their data folders. A node that is down keeps its
+   * last report. With `force`, no node reuses a measurement.
+   */
+  measure(options: { force: boolean }): Promise<StorageList>;
+  /** Measures a template on the nodes of its replicas. @throws AppError template_not_found */
+  measureTemplate(idOrName: string, options: { withFreed: boolean }): Promise<TemplateDisk>;
 }
 
 /** What projects use now, and what they have consumed. */

@@ -1,5 +1,5 @@
 /**
- * Worker thread that reads large files in full, so that gossip and HTTP on the main thread never
+ * Worker thread that reads large files in full and walks large folders, so that gossip and HTTP on the main thread never
  * wait for it.
  */
 import { runPackTask } from "../../formats/packs/pack-tasks.ts";
@@ -8,6 +8,7 @@ import { markMoved } from "../threads/sent-values.ts";
 import type { Bulk } from "./bulk.ts";
 import { hashChunks, readManifest } from "./file-manifest.ts";
 import { sumFile } from "./file-sum.ts";
+import { measureFolders } from "./folder-sizes.ts";
 
 const methods: Bulk = {
   async readManifest(path, options) {
@@ -18,6 +19,7 @@ const methods: Bulk = {
   sumFile,
   hashChunks,
   runPackTask,
+  measureFolders,
 };
 
 linkToParent().serve(methods);

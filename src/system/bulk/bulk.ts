@@ -14,6 +14,7 @@ import { startThread, type LinkedThread } from "../threads/linked-thread.ts";
 import type { Remote } from "../threads/remote.ts";
 import { hashChunks, readManifest } from "./file-manifest.ts";
 import { sumFile, type SumFile } from "./file-sum.ts";
+import { measureFolders, type MeasureFolders } from "./folder-sizes.ts";
 
 /**
  * Longer than the scrub's pause between two blocks, so that the thread survives a scrub, which can
@@ -28,6 +29,7 @@ export interface Bulk {
   readonly sumFile: SumFile;
   readonly hashChunks: HashChunks;
   readonly runPackTask: RunPackTask;
+  readonly measureFolders: MeasureFolders;
 }
 
 /**
@@ -38,7 +40,7 @@ export function createBulk(
   clock: Clock,
   entry = import.meta.url.endsWith(".js") ? new URL("./bulk-thread.js", import.meta.url) : null,
 ): Bulk {
-  if (entry === null) return { readManifest, sumFile, hashChunks, runPackTask };
+  if (entry === null) return { readManifest, sumFile, hashChunks, runPackTask, measureFolders };
   const thread = new BulkThread(clock, entry);
   return {
     readManifest: (path, options) =>
@@ -57,6 +59,7 @@ export function createBulk(
         (remote, signal) => remote.runPackTask(name, input, signal),
         callerSignal,
       )) as RunPackTask,
+    measureFolders: (groups) => thread.run((remote) => remote.measureFolders(groups)),
   };
 }
 

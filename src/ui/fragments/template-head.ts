@@ -113,7 +113,7 @@ export const sizeFacts = (
         ["Size", content === 0 ? "" : `${formatSize(content)} of files`],
         ["Sandbox disk", `${formatSize(bytes)}, with the free space that each sandbox gets`],
         [
-          "On disk",
+          "Image on disk",
           onDisk === undefined
             ? "not on this node"
             : `${formatSize(onDisk)} on this node, shared by templates with the same content`,
@@ -186,7 +186,7 @@ export const templateFacts = (
         template.artifact_disk_bytes,
       ),
       [
-        "Own size",
+        "Own size of the image",
         template.artifact_own_bytes === undefined
           ? undefined
           : `${formatSize(template.artifact_own_bytes)}, which no other template needs`,

@@ -1,6 +1,7 @@
 /** Shows how full the disks are, and a dry run of garbage collection on all nodes. */
 import {
   consumersText,
+  describeParts,
   largestObjectsText,
   type DiskUser,
   type GcReport,
@@ -50,10 +51,13 @@ function withNames(largest: LargestUsers | undefined, names: Names): LargestUser
   );
 }
 
+const secondsAgo = (seconds: number, now: number): Html =>
+  timeAgo(new Date(seconds * 1_000).toISOString(), now);
+
 const disks = ({ items }: StorageList, names: Names, now: number): Html =>
   storageTable(
     "Storage of the nodes",
-    ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Largest", "Checked"],
+    ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Largest", "Measured"],
     items.map(
       (report) =>
         html`<tr>
@@ -78,10 +82,38 @@ const disks = ({ items }: StorageList, names: Names, now: number): Html =>
           <td>
             ${largestObjectsText(withNames(report.largest, names), 3) || (report.largest === undefined ? "unknown" : "none")}
           </td>
-          <td>${timeAgo(new Date(report.last_updated_at * 1_000).toISOString(), now)}</td>
+          <td>${secondsAgo(report.last_updated_at, now)}</td>
         </tr>`,
     ),
   );
+
+function dataFolders({ items }: StorageList, now: number): Html {
+  const folders = items.flatMap(({ node_id, data_folder }) =>
+    data_folder ? { node_id, ...data_folder } : [],
+  );
+  if (folders.length === 0) return nothing;
+  const row = (name: string, cells: readonly (Html | string)[]) =>
+    html`<tr>
+      <th scope="row">${name}</th>
+      ${join(cells.map((cell) => html`<td>${cell}</td>`))}
+    </tr>`;
+  const rows = [
+    row(
+      "Total",
+      folders.map(({ bytes }) => formatSize(bytes)),
+    ),
+    ...describeParts(folders).map(({ name, sizes }) => row(name, sizes.map(formatSize))),
+    row(
+      "Measured",
+      folders.map(
+        ({ measured_at, problem }) =>
+          html`${secondsAgo(measured_at, now)}${problem === undefined ? nothing : html`<p class="err">Incomplete: ${problem}</p>`}`,
+      ),
+    ),
+  ];
+  const heads = ["Part", ...folders.map(({ node_id }) => node_id)];
+  return section("Data folders", rows.length, () => storageTable("Data folders", heads, rows));
+}
 
 const listPacks = ({ items }: StorageList) =>
   items.flatMap(({ node_id, image_packs }) => (image_packs ? { node_id, ...image_packs } : []));
@@ -135,9 +167,9 @@ function imageSections(list: StorageList, { findTemplateOf }: StorageNames): Htm
         <td>${formatSize(own_bytes)}</td>
       </tr>`;
     });
-  const heads = ["Image", "Owner", "Node", "Size", "Own size"];
+  const heads = ["Image", "Owner", "Node", "Size of its files", "In no other image"];
   return html`${section("Images in packs", all.length, () => packTotals(all))}
-  ${section("Largest images by their own size", rows.length, () => storageTable("Largest images", heads, rows))}`;
+  ${section("Largest images, without their saved guests", rows.length, () => storageTable("Largest images", heads, rows))}`;
 }
 
 /** Rows of each table. */
@@ -258,7 +290,7 @@ export const storagePage = (
         ({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`,
       ),
     )}
-    ${disks(list, names, now)} ${imageSections(list, names)}
+    ${disks(list, names, now)} ${dataFolders(list, now)} ${imageSections(list, names)}
     ${planSection("Artifacts to be removed", plan.items.length, () => artifacts(plan, now))}
     ${planSection("Copies to be removed for disk space", plan.evictions.length, () => evictions(plan))}
     ${planSection("Orphan files", plan.orphans.length, () => orphans(plan, now))}

@@ -41,6 +41,8 @@ export interface TemplateModel {
   readonly isStandalone: boolean;
   /** False if the template is only shared with the visitor's project. */
   readonly isOwn: boolean;
+  /** What the template takes on its nodes' disks. */
+  readonly disk: string;
   readonly now: number;
 }
 
@@ -59,7 +61,9 @@ export const templatePage = (model: TemplateModel): Html => {
     ${job === undefined ? nothing : jobProgress(job, now)} ${templateSwarm(template, job, swarms)}
     <section>
       <h2>Replicas</h2>
-      ${replicaTable(template, job)} ${whyBlock(template, model.isStandalone)}
+      ${replicaTable(template, job)}
+      ${model.disk === "" ? nothing : html`<p class="sub">Disk space: ${model.disk}</p>`}
+      ${whyBlock(template, model.isStandalone)}
     </section>
     <section>
       <h2>Who uses it</h2>

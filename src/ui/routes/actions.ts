@@ -14,6 +14,7 @@ import {
 import { shortList } from "../models/redo.ts";
 import { heldBackText } from "../models/retention.ts";
 import { confirmPage, type Confirmation } from "../pages/confirm.ts";
+import { describeFreedSpace } from "../models/template-disk.ts";
 import { collectionEffects } from "../pages/storage.ts";
 import { newTemplatePage } from "../pages/new-template.ts";
 import { findListQuery, withListQuery } from "./addresses.ts";
@@ -177,7 +178,7 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
     const guard = guardText(template);
     return showConfirmation(ui, c, "templates", {
       title: `Delete ${templateName(template)}?`,
-      effects: plan.effects,
+      effects: [...plan.effects, ...(await describeFreedSpace(services, template.template_id))],
       action: `/ui/templates/${template.template_id}/delete`,
       verb: "Delete template",
       kind: "danger",

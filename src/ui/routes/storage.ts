@@ -1,19 +1,26 @@
 /** Page about storage and garbage collection. */
 import type { Hono } from "hono";
+import { isDiskFull, shareMeasurement } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { storagePage } from "../pages/storage.ts";
 import { createNames } from "../models/lookups.ts";
 
+const MAX_PLAN_AGE_MS = 10_000;
+
 export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   const findTemplateOf = (artifact_id: string) =>
     services.templates.list({ artifact_id, kind: "template", limit: 1 }).items[0];
+  // A dry run makes every node examine its folders, so all open pages share one.
+  const readPlan = shareMeasurement(clock, MAX_PLAN_AGE_MS, () =>
+    services.artifacts.collectGarbage({ dryRun: true }, { requestId: "", actor: "page" }),
+  );
   app.get("/storage", async (c) => {
-    const context = { requestId: c.get("requestId"), actor: "page" };
-    const plan = await services.artifacts.collectGarbage({ dryRun: true }, context);
-    const list = services.storage.list();
-    const isFull = list.items.some(({ writable }) => !writable);
+    // This call refuses a project's visitor, who must not get the shared plan.
+    const list = await services.storage.measure({ force: false });
+    const plan = await readPlan();
+    const isFull = list.items.some(isDiskFull);
     return ui.show(c, {
       title: isFull ? "Nearly full: storage" : "Storage",
       tone: isFull ? "warn" : "idle",

@@ -3,6 +3,7 @@ import type { Hono } from "hono";
 import { describeStatus, isAppError, isActiveJob, maySee } from "../../domain/index.ts";
 import type { JobLogPage, Services } from "../../domain/index.ts";
 import { pagePath } from "./addresses.ts";
+import { describeTemplateDisk } from "../models/template-disk.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { MAX_COUNTED, PAGE_ROWS } from "../models/paging.ts";
 import { templateTitle } from "../fragments/template-head.ts";
@@ -105,6 +106,7 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.template(template.template_id),
       refresh: job !== undefined && isActiveJob(job),
       body: templatePage({
+        disk: await describeTemplateDisk(services, template.template_id),
         template,
         job,
         log,

@@ -1,9 +1,13 @@
 /** Messages between nodes about their disks. */
 import { z } from "zod";
 import {
+  dataFolderSchema,
+  nodeTemplateDiskSchema,
   storageSchema,
   reclaimableSpaceSchema,
+  type DataFolderUse,
   type NodeStorage,
+  type NodeTemplateDisk,
   type ReclaimableSpace,
 } from "../../../domain/index.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
@@ -12,6 +16,8 @@ import { PRUNE_METHODS, type NodePruner } from "./prune-methods.ts";
 
 /** Removing gigabytes takes time. */
 const SWEEP_TIMEOUT_MS = 60_000;
+/** A node with 10,000 sandboxes may have to read the inodes of all their files from its disk. */
+const WALK_TIMEOUT_MS = 20_000;
 
 const id = z.string().min(1).max(256);
 export const storageProtocol = defineProtocol({
@@ -22,6 +28,15 @@ export const storageProtocol = defineProtocol({
       /** With `needed_bytes`, the node first frees space. */
       request: z.object({ needed_bytes: z.number().nonnegative().optional() }),
       response: z.looseObject({ storage: storageSchema }),
+    },
+    data_folder: {
+      request: z.object({ force: z.boolean() }),
+      response: z.looseObject({ data_folder: dataFolderSchema.optional() }),
+      timeoutMs: WALK_TIMEOUT_MS,
+    },
+    template_disk: {
+      request: z.object({ template_id: id, with_freed: z.boolean() }),
+      response: z.looseObject({ disk: nodeTemplateDiskSchema.optional() }),
     },
     holds: {
       request: z.object({ artifact_id: id, digest: id }),
@@ -50,6 +65,10 @@ export interface LocalDisk {
   measure(): Promise<NodeStorage>;
   /** First frees space, if the node would refuse a snapshot of that size. */
   measureForWrite(bytes: number): Promise<NodeStorage>;
+  /** Undefined while the node starts. @param force reuses no earlier measurement */
+  measureDataFolder(force: boolean): Promise<DataFolderUse | undefined>;
+  /** Undefined while the node starts. */
+  measureTemplate(templateId: string, withFreed: boolean): Promise<NodeTemplateDisk | undefined>;
   /** Reports whether this node has the whole artifact and knows of no damage. */
   holds(artifactId: string, digest: string): boolean;
   /** The encoded list of an artifact's packages, if this node has one. */
@@ -79,6 +98,14 @@ export interface HolderRpc {
 export interface DiskRpc {
   /** @throws AppError peer_unreachable, wire_invalid */
   measure(nodeId: string): Promise<NodeStorage>;
+  /** @throws AppError peer_unreachable, wire_invalid */
+  measureDataFolder(nodeId: string, force: boolean): Promise<DataFolderUse | undefined>;
+  /** @throws AppError peer_unreachable, wire_invalid */
+  measureTemplate(
+    nodeId: string,
+    templateId: string,
+    withFreed: boolean,
+  ): Promise<NodeTemplateDisk | undefined>;
   /** @throws AppError peer_unreachable, wire_invalid */
   reclaimable(nodeId: string, sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
   /** @throws AppError peer_unreachable, wire_invalid */
@@ -133,6 +160,10 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
     measure: async ({ needed_bytes: bytes }) => ({
       storage: await (bytes === undefined ? own.measure() : own.measureForWrite(bytes)),
     }),
+    data_folder: async ({ force }) => ({ data_folder: await own.measureDataFolder(force) }),
+    template_disk: async ({ template_id, with_freed }) => ({
+      disk: await own.measureTemplate(template_id, with_freed),
+    }),
     holds: ({ artifact_id, digest }) => ({ holds: own.holds(artifact_id, digest) }),
     async packages({ digest }) {
       const packages = await own.packages(digest);
@@ -154,6 +185,14 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
     async measure(nodeId) {
       if (nodeId === members.self) return own.measure();
       return (await client.call(nodeId, "measure", {})).storage;
+    },
+    async measureDataFolder(nodeId, force) {
+      if (nodeId === members.self) return own.measureDataFolder(force);
+      return (await client.call(nodeId, "data_folder", { force })).data_folder;
+    },
+    async measureTemplate(nodeId, template_id, with_freed) {
+      if (nodeId === members.self) return own.measureTemplate(template_id, with_freed);
+      return (await client.call(nodeId, "template_disk", { template_id, with_freed })).disk;
     },
     reclaimable(nodeId, sweep, remove) {
       if (nodeId === members.self) return own.reclaimable(sweep, remove);

@@ -7,8 +7,8 @@ import type { NodePruner } from "./prune-methods.ts";
 import type { Space } from "./space.ts";
 import type { SpareSpace } from "./spare-space.ts";
 
-/** What removes files on request. */
-export interface DiskCleanup {
+/** What measures and removes files on request. */
+export interface DiskCleanup extends Pick<LocalDisk, "measureDataFolder" | "measureTemplate"> {
   /** False during the recovery, which finds leftover guests by folders that look unused. */
   readonly isStarted: () => boolean;
   readonly reclaimable: LocalDisk["reclaimable"];
@@ -33,6 +33,10 @@ export const createLocalDisk = ({
 }: LocalDiskDeps): LocalDisk => ({
   measure: () => meter.measure(),
   measureForWrite: (bytes) => space.measureForWrite(bytes),
+  measureDataFolder: async (force) =>
+    diskCleanup?.isStarted() === true ? diskCleanup.measureDataFolder(force) : undefined,
+  measureTemplate: async (id, withFreed) =>
+    diskCleanup?.isStarted() === true ? diskCleanup.measureTemplate(id, withFreed) : undefined,
   holds: (artifactId, digest) =>
     store.find(artifactId)?.digest === digest && !store.isSuspect(digest),
   packages: (digest) => store.packages(digest),

@@ -11,6 +11,8 @@ import { syncFolder } from "../../../system/durable.ts";
 import { commitDeletions } from "../../../system/file-systems.ts";
 import { trySystem } from "../../../system/system-calls.ts";
 
+export const SPARE_FILE = "spare-space";
+
 const MIB = 1024 ** 2;
 /** Reopening the catalog needs 4.5 MiB, and copying a pack at most 32 MiB. */
 const SIZE = { share: 1 / 64, minMib: 8, maxMib: 32 };
@@ -31,7 +33,7 @@ export class SpareSpace {
   /** @param dir the catalog's folder */
   constructor(dir: string, { clock, log }: { clock: Pick<Clock, "monotonic">; log: Log }) {
     this.#dir = dir;
-    this.#path = join(dir, "spare-space");
+    this.#path = join(dir, SPARE_FILE);
     this.#clock = clock;
     this.#log = log;
   }

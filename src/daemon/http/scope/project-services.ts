@@ -50,7 +50,7 @@ function publicFact(node: NodeFact): NodeFact {
 
 function listOffered(scope: ProjectScope): Offered {
   const { project, services } = scope;
-  const { bundles, history, nodes, projects, pruning, status, usage } = services;
+  const { bundles, history, nodes, projects, pruning, status, storage, usage } = services;
   const own = (name: string): string => {
     if (name === project) return name;
     throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);
@@ -72,6 +72,11 @@ function listOffered(scope: ProjectScope): Offered {
     pruning: {
       listBuildCache: (context) => pruning.listBuildCache(context),
       prune: (request, context) => pruning.prune(request, context),
+    },
+    storage: {
+      // What a deletion frees would show whether another project has the same image or base.
+      measureTemplate: async (id) =>
+        storage.measureTemplate(scope.template(id).template_id, { withFreed: false }),
     },
     nodes: { list: () => nodes.list().map(publicFact), get: (id) => publicFact(nodes.get(id)) },
     projects: { list: () => [projects.get(project)], get: (name) => projects.get(own(name)) },

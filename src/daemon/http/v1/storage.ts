@@ -11,9 +11,13 @@ const list = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The storage of every node. Nodes with an old or unknown state are queried first",
+    summary: "The storage of every node, and what takes the space of its data folder",
     tag: "storage",
-    query: z.strictObject({ refresh: flag.optional().describe("query all nodes") }),
+    query: z.strictObject({
+      refresh: flag
+        .optional()
+        .describe("query all nodes, also those that seem to be down, and reuse no measurement"),
+    }),
     responses: {
       200: {
         description: "one entry per node; `error` if the node did not respond",
@@ -22,7 +26,7 @@ const list = route(
     },
   },
   async ({ services }, _c, { query }) =>
-    json(await services.storage.refresh({ force: query.refresh === true })),
+    json(await services.storage.measure({ force: query.refresh === true })),
 );
 
 export const storageRoutes: readonly Route[] = [list];

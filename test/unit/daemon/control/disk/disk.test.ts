@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   AppError,
+  RECORD_LEVEL,
   STORAGE_THRESHOLDS,
   STORAGE_TTL_SECONDS,
   refusingStorage,
@@ -25,7 +26,9 @@ describe("the storage of all nodes", () => {
     facts: Record<string, NodeStorage>,
     responses: Record<string, NodeStorage>,
     self = "",
+    { down = [] as string[], old = [] as string[] } = {},
   ) => {
+    const walked: string[] = [];
     const requested: string[] = [];
     const clock = { seconds: NOW };
     const made = createStorageView({
@@ -33,10 +36,22 @@ describe("the storage of all nodes", () => {
         self,
         all: () =>
           Object.entries(facts).map(
-            ([node_id, storage]) => ({ node_id, node_ip: "", healthy: true, storage }) as NodeFact,
+            ([node_id, storage]) =>
+              ({
+                node_id,
+                node_ip: "",
+                healthy: !down.includes(node_id),
+                storage,
+                record_level: RECORD_LEVEL - Number(old.includes(node_id)),
+              }) as NodeFact,
           ),
       },
+      isUp: (nodeId) => !down.includes(nodeId),
       diskRpc: {
+        async measureDataFolder(nodeId) {
+          walked.push(nodeId);
+          return { bytes: 7, parts: { images: 7 }, measured_at: clock.seconds };
+        },
         async measure(nodeId) {
           requested.push(nodeId);
           const response = responses[nodeId];
@@ -44,18 +59,14 @@ describe("the storage of all nodes", () => {
           return { ...response, last_updated_at: clock.seconds };
         },
       },
-      clock: { now: () => clock.seconds * 1_000 },
+      clock: { now: () => clock.seconds * 1_000, monotonic: () => clock.seconds * 1_000 },
     });
-    return { ...made, requested, clock };
+    return { ...made, requested, walked, clock };
   };
 
   test("requests values again that are unknown or outdated, and only for those", async () => {
     const facts = { b: disk(10, 100), a: unknownStorage("io error", NOW) };
     const one = view(facts, { a: disk(20, 100), b: disk(90, 100) });
-    expect(one.list().items.map(({ node_id, mode }) => [node_id, mode])).toEqual([
-      ["a", "unknown"],
-      ["b", "healthy"],
-    ]);
     const [a, b] = (await one.refresh({ force: false })).items;
     expect(one.requested).toEqual(["a"]);
     expect(a).toMatchObject({ mode: "healthy", usage_pct: 20, writable: true });
@@ -95,7 +106,51 @@ describe("the storage of all nodes", () => {
     await Promise.all([one.refresh({ force: true }), one.refresh({ force: true })]);
     expect(one.requested).toEqual(["a"]);
     facts["a"] = disk(50, 100, NOW + 1);
-    expect(one.list().items[0]).toMatchObject({ usage_pct: 50 });
+    expect((await one.refresh({ force: false })).items[0]).toMatchObject({ usage_pct: 50 });
+  });
+
+  test("a report is at most two seconds old, and its readers share the queries", async () => {
+    const responses = { a: disk(30, 100) };
+    const one = view({ a: disk(10, 100) }, responses);
+    const read = async () => (await one.measure({ force: false })).items[0];
+    await Promise.all([read(), read()]);
+    responses.a = disk(31, 100);
+    one.clock.seconds += 1;
+    expect(await read()).toMatchObject({ usage_pct: 30, data_folder: { bytes: 7 } });
+    expect([one.requested, one.walked]).toEqual([["a"], ["a"]]);
+    one.clock.seconds += 1;
+    expect(await read()).toMatchObject({ usage_pct: 31, last_updated_at: NOW + 2 });
+  });
+
+  test("a node that is down keeps its last report with that report's time", async () => {
+    const [down, responses] = [[] as string[], { a: disk(30, 100) } as Record<string, NodeStorage>];
+    const one = view({ a: disk(10, 100) }, responses, "", { down });
+    await one.measure({ force: false });
+    down.push("a");
+    delete responses["a"];
+    one.clock.seconds += 300;
+    const old = {
+      mode: "unknown",
+      usage_pct: 30,
+      last_updated_at: NOW,
+      data_folder: { measured_at: NOW },
+    };
+    expect(await one.measure({ force: false })).toMatchObject({
+      items: [old],
+      error: "a: a is down",
+    });
+    expect(one.requested).toEqual(["a"]);
+    expect(await one.measure({ force: true })).toMatchObject({
+      items: [old],
+      error: "a: no answer",
+    });
+  });
+
+  test("a node of the previous release gets only the question that it knows", async () => {
+    const one = view({ a: disk(10, 100) }, { a: disk(30, 100) }, "", { old: ["a"] });
+    const list = await one.measure({ force: true });
+    expect(list).toEqual({ items: [expect.objectContaining({ usage_pct: 30 })] });
+    expect(one.walked).toEqual([]);
   });
 });
 
