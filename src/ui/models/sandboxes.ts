@@ -1,6 +1,5 @@
 /** Texts, filters and addresses of sandboxes. Pure. */
 import {
-  absolutePath,
   SANDBOX_STATUSES,
   endText,
   findDeadline,
@@ -212,9 +211,6 @@ export const parentPath = (path: string): string | undefined =>
 /** Path of an entry in a folder. */
 export const within = (folder: string, name: string): string =>
   `${folder === "/" ? "" : folder}/${name}`;
-
-/** An absolute path without `.`, `..` and repeated slashes. */
-export const cleanPath = (text = ""): string => absolutePath("/", text);
 
 /** `drwxr-xr-x` as `ls` shows it. */
 export function modeText(mode: number, isFolder: boolean): string {

@@ -1,10 +1,12 @@
 /** Folders and files of a sandbox. */
+import { isUpgraded } from "../../domain/index.ts";
 import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
 import { commandBox, confirmLink, emptyState, timeAgo } from "../frame/bits.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { commandLines } from "../models/command-lines.ts";
+import { showPath } from "../models/file-names.ts";
 import { modeText, parentPath, sandboxName, sandboxPath, within } from "../models/sandboxes.ts";
 import { folded, noMatch, paged, searchField, sortField } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
@@ -24,7 +26,7 @@ export interface SandboxFile {
 
 /** Address of a page about a path. */
 export const filesPath = (id: string, path: string, action = ""): string =>
-  `${sandboxPath(id, `/files${action}`)}?${new URLSearchParams({ path }).toString()}`;
+  `${sandboxPath(id, `/files${action}`)}?${new URLSearchParams({ path: showPath(path) }).toString()}`;
 
 /** Each folder of the path as a link. */
 const crumbs = (id: string, path: string): Html => {
@@ -34,8 +36,8 @@ const crumbs = (id: string, path: string): Html => {
       parts.map((part, at) => {
         const to = `/${parts.slice(0, at + 1).join("/")}`;
         return at === parts.length - 1
-          ? html`<b>${part}</b>`
-          : html`<a href="${filesPath(id, to)}">${part}</a><i>/</i>`;
+          ? html`<b>${showPath(part)}</b>`
+          : html`<a href="${filesPath(id, to)}">${showPath(part)}</a><i>/</i>`;
       }),
     )}
   </p>`;
@@ -50,41 +52,45 @@ const head = (sandbox: SandboxHead, id: string, path: string, actions: Html): Ht
       <p class="acts">${actions}</p>
     </div>`;
 
-const row = (
-  id: string,
-  folder: string,
-  file: SandboxFile,
-  now: number,
-  isStopped: boolean,
-): Html => {
+/** The disk of a stopped sandbox can only be read. */
+const isReadOnly = ({ box }: SandboxHead): boolean => box.status === "STOPPED";
+
+/** A command's arguments are UTF-8, and its box shows one line. */
+const copyBox = (command: string, path: string, label: string): Html =>
+  /\p{Cc}/u.test(path) ? nothing : commandBox(command, label);
+
+const row = ({ page, sandbox, id, path: folder }: FolderModel, file: SandboxFile): Html => {
+  const name = showPath(file.name);
   const path = within(folder, file.name);
   const isFolder = file.type === "folder";
   const href = isFolder ? filesPath(id, path) : filesPath(id, path, "/view");
-  // The API's paths are UTF-8, so a link would lead to no file, or to another file.
-  const isReachable = !file.name.includes("\uFFFD");
+  // An older node lists U+FFFD for bytes that are not UTF-8, so a link may lead to another file.
+  const isReachable =
+    !file.name.includes("\uFFFD") ||
+    isUpgraded(sandbox.nodes.find(({ node_id }) => node_id === sandbox.box.node_id));
   const isOpenable = isReachable && file.type !== "other";
-  const link = file.target === undefined ? "" : ` → ${file.target}`;
+  const link = file.target === undefined ? "" : ` → ${showPath(file.target)}`;
   return html`<tr>
     <th scope="row">
       ${
         !isOpenable
-          ? html`${file.name}`
-          : html`<a class="row" href="${href}">${file.name}${isFolder ? "/" : ""}</a>`
+          ? html`${name}`
+          : html`<a class="row" href="${href}">${name}${isFolder ? "/" : ""}</a>`
       }<span class="dim">${link}</span>
     </th>
     <td class="num">${file.type === "file" ? formatSize(file.size_bytes) : ""}</td>
     <td><code>${modeText(file.mode, isFolder)}</code></td>
-    <td class="num">${timeAgo(file.modified_at, now)}</td>
+    <td class="num">${timeAgo(file.modified_at, page.now)}</td>
     <td class="act">
       ${
         !isOpenable
           ? nothing
           : html`<a class="btn small" href="${filesPath(id, path, "/download")}" download
-              >Download<span class="vh"> ${file.name}</span></a
+              >Download<span class="vh"> ${name}</span></a
             >`
       }
-      ${isReachable ? nothing : html`<span class="dim">Not UTF-8: use the terminal</span>`}
-      ${isStopped || !isReachable ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger small")}
+      ${isReachable ? nothing : html`<span class="dim">Upgrade its node, or use the terminal</span>`}
+      ${isReadOnly(sandbox) || !isReachable ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger small")}
     </td>
   </tr>`;
 };
@@ -106,7 +112,7 @@ const uploadForm = (page: PageContext, id: string, path: string): Html =>
     enctype="multipart/form-data"
     data-upload
   >
-    ${formFields(page)}<input type="hidden" name="path" value="${path}" />
+    ${formFields(page)}<input type="hidden" name="path" value="${showPath(path)}" />
     <div class="field">
       <label for="upload">Upload files to this folder</label
       ><input id="upload" name="file" type="file" multiple required aria-describedby="h-upload" />
@@ -126,14 +132,16 @@ export interface FolderModel {
   readonly id: string;
   readonly path: string;
   readonly files: ListPage<SandboxFile>;
+  /** Why the folder cannot be listed. */
+  readonly problem: string | undefined;
 }
 
-export function folderPage({ page, sandbox, id, path, files }: FolderModel): Html {
-  // The disk of a stopped sandbox can only be read.
-  const isStopped = sandbox.box.status === "STOPPED";
+export function folderPage(model: FolderModel): Html {
+  const { page, sandbox, id, path, files, problem } = model;
+  const isStopped = isReadOnly(sandbox);
   const { sorting } = files;
   const up = parentPath(path);
-  const rows = files.items.map((file) => row(id, path, file, page.now, isStopped));
+  const rows = files.items.map((file) => row(model, file));
   const actions = html`${up === undefined ? nothing : html`<a class="btn small" href="${filesPath(id, up)}">Up</a>`}<a
       class="btn small"
       href="${filesPath(id, path, "/download")}"
@@ -145,8 +153,7 @@ export function folderPage({ page, sandbox, id, path, files }: FolderModel): Htm
     ><input
       id="folder"
       name="path"
-      value="${path}"
-      maxlength="4096"
+      value="${showPath(path)}"
       autocomplete="off"
       autocapitalize="off"
       spellcheck="false"
@@ -157,6 +164,9 @@ export function folderPage({ page, sandbox, id, path, files }: FolderModel): Htm
       Go
     </button>
   </form>`;
+  if (problem !== undefined)
+    return html`${head(sandbox, id, path, nothing)}${form}
+      <p class="err" role="alert">${problem}</p>`;
   return html`${head(sandbox, id, path, actions)}${folded(form, files.text !== "")}
   ${
     rows.length === 0
@@ -170,8 +180,8 @@ export function folderPage({ page, sandbox, id, path, files }: FolderModel): Htm
       ? html`<p class="sub">The sandbox is stopped. Start it to change its files.</p>`
       : html`<section>${uploadForm(page, id, path)}</section>`
   }
-  ${commandBox(commandLines.copyFrom(id, path), "Download")}
-  ${isStopped ? nothing : commandBox(commandLines.copyTo(id, path), "Upload")}`;
+  ${copyBox(commandLines.copyFrom(id, path), path, "Download")}
+  ${isStopped ? nothing : copyBox(commandLines.copyTo(id, path), path, "Upload")}`;
 }
 
 export interface FileModel {
@@ -184,13 +194,13 @@ export interface FileModel {
   readonly isCut: boolean;
 }
 
-const fileActions = (id: string, path: string): Html =>
+const fileActions = (sandbox: SandboxHead, id: string, path: string): Html =>
   html`<a class="btn primary" href="${filesPath(id, path, "/download")}" download>Download</a
     ><a class="btn" href="${filesPath(id, parentPath(path) ?? "/")}">Its folder</a
-    >${confirmLink(filesPath(id, path, "/remove"), "Remove", "danger")}`;
+    >${isReadOnly(sandbox) ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger")}`;
 
 export const filePage = ({ sandbox, id, path, text, isCut }: FileModel): Html =>
-  html`${head(sandbox, id, path, fileActions(id, path))}
+  html`${head(sandbox, id, path, fileActions(sandbox, id, path))}
     <section>
       ${
         text === undefined
@@ -199,4 +209,4 @@ export const filePage = ({ sandbox, id, path, text, isCut }: FileModel): Html =>
       }
       ${isCut && text !== undefined ? html`<p class="pager">Only the beginning is shown.</p>` : nothing}
     </section>
-    ${commandBox(commandLines.copyFrom(id, path), "Download")}`;
+    ${copyBox(commandLines.copyFrom(id, path), path, "Download")}`;

@@ -1,8 +1,15 @@
 /** Pages that show, download and upload the files of a sandbox. */
 import type { Hono } from "hono";
-import { AppError, attachment, createLinkResolver } from "../../domain/index.ts";
+import {
+  AppError,
+  attachment,
+  createLinkResolver,
+  describeFileName,
+  isAppError,
+} from "../../domain/index.ts";
+import { parsePath, showPath } from "../models/file-names.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { cleanPath, parentPath, decodeText, within } from "../models/sandboxes.ts";
+import { parentPath, decodeText, within } from "../models/sandboxes.ts";
 import {
   FILE_COLUMNS,
   filePage,
@@ -23,12 +30,13 @@ import { readHead } from "./sandboxes.ts";
 /** Size of the part of a file that a page shows. */
 const VIEW_BYTES = 256 * 1024;
 const FILE_ROWS = 100;
+const PATH_ERRORS = ["file_not_found", "file_failed", "invalid_request"];
 const BYTES = "application/octet-stream";
 
 const query = (path: string, more: Record<string, string> = {}): string =>
   `?${new URLSearchParams({ path, ...more }).toString()}`;
 const sandboxIdParam = (c: UiContext): string => c.req.param("id") ?? "";
-const pathIn = (c: UiContext): string => cleanPath(c.req.query("path"));
+const pathIn = (c: UiContext): string => parsePath(c.req.query("path"));
 
 async function fetchFileInfo(ui: Ui, c: UiContext, path: string): Promise<SandboxFile> {
   const response = await callApi(ui, c, sandboxIdParam(c), { path: `/files/info${query(path)}` });
@@ -64,7 +72,6 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
       tone: "idle",
       section: "sandboxes",
       path: filesPath(id, path, "/view"),
-      command: commandLines.copyFrom(id, path),
       body: filePage({ sandbox, id, path, text, isCut: bytes.length > VIEW_BYTES }),
     });
   });
@@ -81,7 +88,7 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
       path: `/files${query(source, more)}`,
       signal,
     });
-    const name = path.slice(path.lastIndexOf("/") + 1) || sandboxIdParam(c);
+    const name = describeFileName(path.slice(path.lastIndexOf("/") + 1)) || sandboxIdParam(c);
     const headers = {
       "content-type": isFolder ? "application/x-tar" : BYTES,
       "content-disposition": attachment(isFolder ? `${name}.tar` : name),
@@ -96,9 +103,16 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
 
 async function showFolder(ui: Ui, c: UiContext): Promise<Response> {
   const [id, path] = [sandboxIdParam(c), pathIn(c)];
-  const response = await callApi(ui, c, id, { path: `/files/list${query(path)}` });
-  const { items } = (await response.json()) as { items: readonly SandboxFile[] };
-  const files = takeListPage(items, pagePath(c), ({ name }) => [name], {
+  const { items = [], problem } = await callApi(ui, c, id, {
+    path: `/files/list${query(path)}`,
+  }).then(
+    (response) => response.json() as Promise<{ items?: SandboxFile[]; problem?: string }>,
+    (error: unknown) => {
+      if (!isAppError(error) || !PATH_ERRORS.includes(error.code)) throw error;
+      return { items: [], problem: error.message };
+    },
+  );
+  const files = takeListPage(items, pagePath(c), ({ name }) => [showPath(name)], {
     columns: FILE_COLUMNS,
     rows: FILE_ROWS,
   });
@@ -109,7 +123,7 @@ async function showFolder(ui: Ui, c: UiContext): Promise<Response> {
     section: "sandboxes",
     path: files.path,
     extras: ["sandboxScript"],
-    body: folderPage({ page: ui.pageContext(c), sandbox, id, path, files }),
+    body: folderPage({ page: ui.pageContext(c), sandbox, id, path, files, problem }),
   });
 }
 
@@ -135,7 +149,7 @@ async function takeFiles(ui: Ui, c: UiContext): Promise<Response> {
   try {
     assertToken(c, form.fields["csrf_token"]);
     const decode = form.fields["names"] === "encoded" ? decodeName : String;
-    const folder = cleanPath(decode(form.fields["path"] ?? ""));
+    const folder = parsePath(form.fields["path"]);
     let number = 0;
     for await (const { name, content } of form.files()) {
       const path = `/files${query(within(folder, baseName(decode(name))))}`;
@@ -156,10 +170,10 @@ function registerRemoval(app: Hono<UiEnv>, ui: Ui): void {
     const [id, path] = [sandboxIdParam(c), pathIn(c)];
     const { type, target } = await fetchFileInfo(ui, c, path);
     return showConfirmation(ui, c, "sandboxes", {
-      title: `Remove ${path}?`,
+      title: `Remove ${showPath(path)}?`,
       effects: [
         target !== undefined
-          ? `The link is removed, and ${target} stays.`
+          ? `The link is removed, and ${showPath(target)} stays.`
           : type === "folder"
             ? "The folder is removed with everything in it."
             : "The file is removed.",

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
+import { parsePath, showPath } from "../../../src/ui/models/file-names.ts";
 import {
-  cleanPath,
   deletionText,
   endsIn,
   modeText,
@@ -103,11 +103,24 @@ test("the filter reads only what it knows, and finds templates by name", () => {
   expect(read({ status: "DELETED" }).filter.all).toBe(true);
 });
 
+test.each([
+  ["/a b/ä😀\uFFFD%22'\"<", "/a b/ä😀\uFFFD%22'\"<"],
+  ["/ a  b /c ", "/\\x20a\\x20\\x20b\\x20/c\\x20"],
+  ["/a\r\n\t\x7f", "/a\\x0D\\x0A\\x09\\x7F"],
+  ["/caf\uFFFD\0E9", "/caf\\xE9"],
+  ["/caf\\xE9", "/caf\\\\xE9"],
+  ["/\\\uFFFD\0E9", "/\\\\\\xE9"],
+  ["/cafe\u0301", "/cafe\\xCC\\x81"],
+  ["/\uFEFFa\u00A0\u202E", "/\\xEF\\xBB\\xBFa\\xC2\\xA0\\xE2\\x80\\xAE"],
+])("the path %j is shown as %j, and read back", (path, shown) => {
+  expect([showPath(path), parsePath(shown)]).toEqual([shown, path]);
+});
+
 test("paths are cleaned, and rights and texts are shown as people know them", () => {
-  expect(["", "srv//a/", "/a/./b/../c", "/../.."].map(cleanPath)).toEqual([
+  expect(["", "srv//a/", "/a/./b/../c", "/../.."].map(parsePath)).toEqual([
     ...["/", "/srv/a", "/a/c", "/"],
   ]);
-  expect(cleanPath("/tmp/report ")).toBe("/tmp/report ");
+  expect(parsePath("/tmp/report ")).toBe("/tmp/report ");
   expect(["/", "/a", "/a/b"].map(parentPath)).toEqual([undefined, "/", "/a"]);
   expect(modeText(0o640, false)).toBe("-rw-r-----");
   expect(modeText(0o5, true)).toBe("d------r-x");
