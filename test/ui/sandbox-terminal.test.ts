@@ -4,12 +4,14 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import type { Page } from "playwright-core";
 import { afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { shellWord } from "../../src/domain/index.ts";
 import { violations } from "../support/axe.ts";
 import { watchPage } from "../support/chromium.ts";
 import type { TestDaemon } from "../support/daemon.ts";
-import { followLink } from "../support/page-forms.ts";
+import { followLink, pressButton } from "../support/page-forms.ts";
 import {
   WIDE,
   expectWorkingTerminal,
@@ -19,7 +21,7 @@ import {
   useSandboxSite,
 } from "./sandbox-site.ts";
 
-const { site, run } = useSandboxSite();
+const { site, run, openPage } = useSandboxSite();
 let a: TestDaemon;
 let b: TestDaemon;
 let dir: string;
@@ -77,7 +79,9 @@ describe.each(["its own node", "another node"])("a sandbox's page on %s", (which
     await page.getByText("It was removed.").waitFor();
     expect(await row.count()).toBe(0);
     for (const name of odd) {
-      const query = new URLSearchParams({ path: `/tmp/${name}` }).toString();
+      const query = new URLSearchParams({
+        path: `/tmp/${name.replaceAll("\\", "\\\\")}`,
+      }).toString();
       const back = await page.request.get(`${node().url}/ui/sandboxes/one/files/download?${query}`);
       expect(await back.text()).toBe(name);
     }
@@ -192,36 +196,188 @@ test("a shell whose connection was cut is found again, and a closed page ends it
   cable.close();
 });
 
-test("a terminal's loop outlasts a visit to the files, and its shell a pause", async () => {
-  const page = await site.browser.newPage();
+const shell = async (name: string, script: string): Promise<string> => {
+  const ended = await a.cli(["sandbox", "exec", name, "--", "sh", "-c", script]);
+  expect(ended).toMatchObject({ code: 0 });
+  return ended.stdout;
+};
+
+async function change(name: string, action: string, body = {}) {
+  const response = await a.request("POST", `/v1/sandboxes/${name}/${action}`, body);
+  expect(response.status, JSON.stringify(response.body)).toBeLessThan(300);
+  return response.body as Record<string, unknown>;
+}
+
+const shows = (page: Page, line: string) => screen(page).getByText(line, { exact: true }).waitFor();
+
+/** Types until the shell responds, because keys are lost while the terminal is not connected. */
+async function expectOutput(page: Page, command: string, line: string): Promise<void> {
+  await expect
+    .poll(
+      async () => {
+        await page.locator("#terminal").click();
+        await page.keyboard.type(`\n${command}\n`);
+        return screen(page).getByText(line, { exact: true }).count();
+      },
+      { interval: 1_000 },
+    )
+    .toBeGreaterThan(0);
+}
+
+test("a terminal keeps its shell and its output over a visit to the files and a reload", async () => {
+  const page = await openPage();
+  await page.goto(`${b.url}/ui/sandboxes/one`);
+  await openTerminal(page);
+  const wait = "until [ -e /tmp/go ]; do sleep 0.2; done";
+  await page.keyboard.type(`own=kept; echo before; ${wait}; echo meanwhile; : > /tmp/gone\n`);
+  await shows(page, "before");
+  await followLink(page, "Files");
+  await page.getByRole("link", { name: "Download all" }).waitFor();
+  await shell("one", ": > /tmp/go; until [ -e /tmp/gone ]; do sleep 0.2; done");
+  await followLink(page, "Terminal");
+  await shows(page, "before");
+  await shows(page, "meanwhile");
+  await page.reload();
+  await page.getByText("Connected again.", { exact: true }).waitFor();
+  await shows(page, "meanwhile");
+  await page.keyboard.type("echo $own\n");
+  await shows(page, "kept");
+  await page.keyboard.type("exit\n");
+  await page.getByText("The shell has ended with code 0.").waitFor();
+  await page.close();
+});
+
+test("the keyboard leaves the terminal and returns to it, and the last row is whole", async () => {
+  const page = await openPage();
   await page.goto(`${a.url}/ui/sandboxes/one`);
   await openTerminal(page);
-  await page.keyboard.type("own=kept; while sleep 0.2; do echo tick; done\n");
-  const tick = () =>
-    screen(page)
-      .getByText(/^tick$/)
-      .first()
-      .waitFor();
-  await tick();
-  await followLink(page, "Files");
-  await followLink(page, "Terminal");
-  await tick();
-  // The page's own buttons for the pause and the resume load the page again, too.
-  await followLink(page, "Files");
-  await a.request("POST", "/v1/sandboxes/one/pause", {});
-  await page.goto(`${a.url}/ui/sandboxes/one`);
-  await page.getByText("Connect again").waitFor({ state: "attached" });
-  await a.request("POST", "/v1/sandboxes/one/resume", {});
-  await page.reload();
-  await followLink(page, "Terminal");
-  await page.getByText("Connected again.").waitFor();
-  await page.locator("#terminal").click();
+  const isInside = () => page.evaluate("!!document.activeElement.closest('#terminal')");
+  await page.getByText("leaves the terminal").waitFor();
+  for (const key of ["Tab", "Shift+Tab"]) {
+    await page.locator("#terminal").click();
+    await page.keyboard.press("Escape");
+    await page.keyboard.press(key);
+    expect(await isInside()).toBe(true);
+    await page.keyboard.press("Shift+Escape");
+    await page.keyboard.press(key);
+    expect(await isInside()).toBe(false);
+  }
+  await page.keyboard.press("Tab");
+  await page.keyboard.press("Enter");
   await page.keyboard.press("Control+c");
-  await screen(page).getByText("#").last().waitFor();
-  await page.keyboard.type("echo $own\n");
-  await screen(page)
-    .getByText(/^kept$/)
-    .waitFor();
+  await screen(page).getByText("^C").waitFor();
+  for (const height of [900, 650, 555]) {
+    await page.setViewportSize({ width: WIDE.width, height });
+    const spaceBelow = `document.querySelector("#terminal").getBoundingClientRect().bottom -
+      document.querySelector(".xterm-rows").lastChild.getBoundingClientRect().bottom`;
+    await expect.poll(() => page.evaluate(spaceBelow)).toBeGreaterThanOrEqual(8);
+  }
   await page.close();
-  await expect.poll(() => a.items("/v1/sandboxes/one/processes")).toEqual([]);
+});
+
+test("the terminal and the log follow what happens to the sandbox elsewhere", async () => {
+  const request = { template_id: site.template, name: "changing", auto_resume: true };
+  await a.request("POST", "/v1/sandboxes", request);
+  const page = await openPage();
+  const expectLog = async (line: string) => {
+    await shell("changing", `echo ${line} > /proc/1/fd/1`);
+    const fetchLog = async () => (await a.fetch(a.url, "/v1/sandboxes/changing/log")).text();
+    await expect.poll(fetchLog).toContain(line);
+    const log = (await fetchLog()).replaceAll("\r", "");
+    await expect
+      .poll(() =>
+        page
+          .locator("#console")
+          .textContent()
+          .then((text) => text?.trim()),
+      )
+      .toBe(log.trim());
+    expect(await page.getByText("The log has ended.").count()).toBe(0);
+  };
+  await page.goto(`${a.url}/ui/sandboxes/changing`);
+  await openTerminal(page);
+  await expectOutput(page, "own=first; echo $own set", "first set");
+  await expectLog("started");
+  const { snapshot_id } = await change("changing", "snapshots");
+  await expectOutput(page, "own=second; echo $own set", "second set");
+
+  await change("changing", "pause");
+  await page.getByText("The shell waits until the sandbox runs again.").waitFor();
+  expect(await a.get("/v1/sandboxes/changing")).toMatchObject({ status: "PAUSED" });
+  await change("changing", "resume");
+  await expectOutput(page, "echo $own resumed", "second resumed");
+  await shows(page, "first set");
+  await expectLog("resumed");
+
+  await change("changing", "rollback", { snapshot_id });
+  await expectOutput(page, "echo $own back", "first back");
+  await expectLog("rolled-back");
+
+  await change("changing", "move", { node_id: "b" });
+  await expectOutput(page, "echo $own moved", "first moved");
+  await expectLog("moved");
+
+  await change("changing", "stop", { grace_s: 0 });
+  await page.getByText(/^The shell (has|was) ended/).waitFor();
+  const open = page.getByRole("button", { name: /^Open a/ });
+  await open.waitFor({ state: "hidden" });
+  await change("changing", "start");
+  await open.click();
+  await expectOutput(page, "echo ${own:-new} shell", "new shell");
+  await expectLog("booted");
+  await a.request("DELETE", "/v1/sandboxes/changing");
+  await page.locator("#terminal").waitFor({ state: "detached" });
+  await page.close();
+});
+
+/** Names as the page shows them, in its order. printf reads the same escapes. */
+const NAMES = [
+  ...["\\x20a", "%E9", "'\"<b>", "-rf", "\\\\xE9", "a", "a\\x0A", "a\\x20", "\uFFFD", "\\xE9"],
+  ...["\\xEA", "\\xFF".repeat(255)],
+];
+
+test("every name is shown apart, and leads to its own file", async () => {
+  const quoted = NAMES.map((name) => shellWord(name)).join(" ");
+  await shell(
+    "one",
+    `cd /tmp; folder=$(printf 'd\\xFE\\x0A.'); mkdir "$folder"; ln -s "$folder" link; cd link; n=0
+    for name in ${quoted}; do name=$(printf "%b." "$name"); echo "file $n" > "./\${name%.}"; n=$((n + 1)); done`,
+  );
+  const page = await openPage();
+  await page.goto(`${b.url}/ui/sandboxes/one/files?path=/tmp`);
+  await followLink(page, "d\\xFE\\x0A./");
+  const link = (name: string) => page.getByRole("link", { name, exact: true });
+  const row = (name: string) => page.getByRole("row").filter({ has: link(name) });
+  const remove = async (name: string, effect: string) => {
+    await row(name).getByRole("link", { name: "Remove" }).click();
+    await page.getByRole("dialog").getByText(effect).waitFor();
+    await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
+    await link(name).waitFor({ state: "detached" });
+  };
+  for (const [at, name] of NAMES.entries()) {
+    await link(name).click();
+    await page.getByText(`file ${at}`, { exact: true }).waitFor();
+    const [download] = await Promise.all([
+      page.waitForEvent("download"),
+      followLink(page, "Download"),
+    ]);
+    expect(await text(await download.createReadStream())).toBe(`file ${at}\n`);
+    await followLink(page, "Its folder");
+    expect(await overflow(page)).toBeLessThanOrEqual(0);
+    await remove(name, "The file is removed.");
+  }
+  await page.getByText("This folder is empty").waitFor();
+  const file = { name: "new\n%0A ", mimeType: "text/plain", buffer: Buffer.from("uploaded") };
+  await page.getByLabel("Upload files to this folder").setInputFiles(file);
+  await pressButton(page, "Upload");
+  await link("new\\x0A%0A\\x20").waitFor();
+
+  await page.getByLabel("Folder", { exact: true }).fill("/tmp/typo\\xE9");
+  await pressButton(page, "Go");
+  await page.getByRole("alert").getByText("/tmp/typo\\xE9: no such file or folder").waitFor();
+  expect(await page.getByLabel("Folder", { exact: true }).inputValue()).toBe("/tmp/typo\\xE9");
+  await followLink(page, "tmp");
+  await remove("link/", "The link is removed, and d\\xFE\\x0A. stays.");
+  expect(await shell("one", "cat /tmp/d*./new*")).toBe("uploaded");
+  await page.close();
 });

@@ -5,8 +5,7 @@
     if (element && element.textContent !== text) element.textContent = text;
   };
   const token = JSON.parse(document.body.getAttribute("hx-headers:inherited"))["X-CSRF-Token"];
-  const wait = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
-  const MAX_RETRY_DELAY_MS = 15_000;
+  const RETRY_MS = { first: 500, last: 15_000 };
 
   /** The daemon ends the shell of a closed page, and keeps that of a visitor who may return. */
   const CLOSE_CODE = { gone: 1000, mayReturn: 4000 };
@@ -27,110 +26,170 @@
     }
   };
 
-  /** Requests a socket's address, and opens the socket. Resolves when it is open. */
+  /** Requests a socket's address, and opens the socket. */
   const connect = async (path, plan) => {
     const headers = { "content-type": "application/json", "x-csrf-token": token };
     const response = await fetch(path, { method: "POST", headers, body: JSON.stringify(plan) });
     if (!response.ok) {
       const refused = new Error(readReason(await response.text(), response.status));
-      throw Object.assign(refused, { isFinal: response.status < 500 });
+      throw Object.assign(refused, { isRefusal: response.status < 500 });
     }
-    const url = new URL((await response.json()).address, location.href);
-    url.protocol = url.protocol.replace("http", "ws");
-    const socket = new WebSocket(url);
+    const socket = new WebSocket((await response.json()).address);
     socket.binaryType = "arraybuffer";
-    await new Promise((resolve, reject) => {
-      socket.onopen = resolve;
-      socket.onerror = () =>
-        reject(new Error("The connection to this node does not support WebSockets."));
-    });
-    window.addEventListener("pagehide", () =>
-      socket.close(staysOnSite ? CLOSE_CODE.mayReturn : CLOSE_CODE.gone),
-    );
     return socket;
   };
 
   /**
-   * Keeps a socket open until `onMessage` says that it has ended. `plan` is called before each try,
-   * `opened` gets the socket.
+   * Keeps a socket to a sandbox open while `isWanted`. A subclass has `begin`, `plan`, `onBytes`,
+   * `onMessage` and `onClose`.
    */
-  const keepOpen = async ({ path, plan, opened, onBytes, onMessage, onLost }) => {
-    for (let pause = 500; ; pause = Math.min(pause * 2, MAX_RETRY_DELAY_MS)) {
-      let isOver = false;
+  class SandboxStream extends HTMLElement {
+    static observedAttributes = ["data-state"];
+    isWanted = false;
+    socket;
+    #hasBegun = false;
+    #wake;
+
+    // An update may move the element, or insert it before its children.
+    connectedCallback() {
+      queueMicrotask(() => {
+        if (this.#hasBegun || !this.isConnected) return;
+        this.#hasBegun = true;
+        window.addEventListener("pagehide", () =>
+          this.socket?.close(staysOnSite ? CLOSE_CODE.mayReturn : CLOSE_CODE.gone),
+        );
+        this.begin();
+      });
+    }
+
+    disconnectedCallback() {
+      queueMicrotask(() => {
+        if (this.isConnected) return;
+        this.isWanted = false;
+        this.socket?.close(CLOSE_CODE.gone);
+      });
+    }
+
+    attributeChangedCallback(_name, before, state) {
+      if (before === state) return;
+      this.#wake?.();
+      this.onStateChange?.();
+    }
+
+    say(text) {
+      put(this.querySelector("[role=status]"), text);
+    }
+
+    async keepOpen() {
+      this.isWanted = true;
+      for (let pause = RETRY_MS.first; this.isWanted;) {
+        const [{ state }, began] = [this.dataset, Date.now()];
+        const mayRetry = await this.#openOnce(state);
+        if (!this.isWanted) return;
+        if (Date.now() - began > RETRY_MS.last) pause = RETRY_MS.first;
+        if (this.dataset.state === state)
+          await new Promise((resolve) => {
+            this.#wake = resolve;
+            if (mayRetry) setTimeout(resolve, pause);
+          });
+        pause = this.dataset.state === state ? Math.min(pause * 2, RETRY_MS.last) : RETRY_MS.first;
+      }
+    }
+
+    /** Resolves at the socket's end: with false if only a change of the sandbox can help. */
+    async #openOnce(state) {
+      let last;
       try {
-        const socket = await connect(path, plan());
-        opened(socket);
-        await new Promise((resolve) => {
+        const socket = await connect(this.dataset.connect, this.plan());
+        this.socket = socket;
+        await new Promise((resolve, reject) => {
+          socket.onerror = () => reject(new Error("This node has accepted no WebSocket."));
+          socket.onopen = () => {
+            socket.onerror = null;
+            if (!this.isWanted) socket.close(CLOSE_CODE.gone);
+            else if (this.dataset.state !== state) this.onStateChange?.();
+          };
           socket.onmessage = ({ data }) => {
-            pause = 500;
-            if (typeof data !== "string") onBytes(new Uint8Array(data));
-            else isOver = onMessage(JSON.parse(data)) || isOver;
+            if (typeof data !== "string") return this.onBytes(new Uint8Array(data));
+            const message = JSON.parse(data);
+            if (message.error ?? message.ended ?? message.exited) last = message;
+            else this.onMessage(message);
           };
           socket.onclose = resolve;
         });
       } catch (error) {
-        if (error.isFinal) return onMessage({ error: { detail: error.message } });
-        onLost(error.message);
+        const code = error.isRefusal ? "forbidden" : undefined;
+        last = { error: { code, detail: error.message } };
       }
-      if (isOver) return;
-      onLost("Connection lost. Trying again.");
-      await wait(pause);
+      this.onClose(last ?? { error: { detail: "Connection lost. Trying again." } });
+      if (last?.error?.code === "forbidden") return false;
+      // The page may never learn of a short pause.
+      return state.startsWith("RUNNING") || (!last?.ended && last?.error?.code !== "wrong_status");
     }
-  };
+  }
 
   const MAX_LOG = { parts: 10_000, characters: 2_000_000 };
   const ESCAPES =
     /\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[()#][0-9A-Za-z]|[=>78A-Za-z])/g;
-  const showLog = () => {
-    const box = $("#console");
-    const statusLine = $("#console-said");
-    const cutNotice = $("#console-cut");
-    let decoder;
-    let pending = "";
-    let characters = 0;
-    const add = (bytes) => {
-      const text = pending + decoder.decode(bytes, { stream: true });
+
+  /** Reads the log from its beginning with each socket, because a rollback replaces the log. */
+  class SandboxLog extends SandboxStream {
+    #decoder;
+    #pending = "";
+    #characters = 0;
+
+    begin() {
+      this.querySelector(".follow").hidden = false;
+      void this.keepOpen();
+    }
+
+    plan() {
+      return {};
+    }
+
+    onStateChange() {
+      if (this.socket?.readyState === WebSocket.OPEN) this.socket.close();
+    }
+
+    /** Only a socket that has the log sends this, so a failed try leaves the lines. */
+    onMessage({ opened }) {
+      [this.#decoder, this.#pending, this.#characters] = [new TextDecoder(), "", 0];
+      const lines = $("#console > div");
+      // A reader who has scrolled up keeps the place.
+      lines.style.minHeight = $("#follow").checked ? "" : `${lines.offsetHeight}px`;
+      lines.replaceChildren();
+      $("#console-cut").hidden = !opened.isCut;
+      this.say("");
+    }
+
+    onBytes(bytes) {
+      const [box, lines] = [$("#console"), $("#console > div")];
+      const text = this.#pending + this.#decoder.decode(bytes, { stream: true });
       // An escape sequence, or the end of a line, may be cut between two messages.
       const cut = /(?:\x1b[^\x1b]{0,40}|\r)$/.exec(text)?.index ?? text.length;
       const isWhole = text.slice(cut).replace(ESCAPES, "") !== text.slice(cut);
       const at = isWhole ? text.length : cut;
-      pending = text.slice(at);
+      this.#pending = text.slice(at);
       const plain = text.slice(0, at).replace(ESCAPES, "").replace(/\r+\n/g, "\n");
-      box.append(plain.replace(/[^\n]*\r/g, "").replace(/[\x00-\x08\x0b-\x1f]/g, ""));
-      characters += box.lastChild.length;
-      while (box.childNodes.length > MAX_LOG.parts || characters > MAX_LOG.characters) {
-        characters -= box.firstChild.length;
-        box.firstChild.remove();
-        cutNotice.hidden = false;
+      lines.append(plain.replace(/[^\n]*\r/g, "").replace(/[\x00-\x08\x0b-\x1f]/g, ""));
+      this.#characters += lines.lastChild.length;
+      while (lines.childNodes.length > MAX_LOG.parts || this.#characters > MAX_LOG.characters) {
+        this.#characters -= lines.firstChild.length;
+        lines.firstChild.remove();
+        $("#console-cut").hidden = false;
       }
-      if ($("#follow").checked) box.scrollTop = box.scrollHeight;
-    };
-    void keepOpen({
-      path: box.dataset.connect,
-      plan: () => ({}),
-      opened() {
-        // The log comes again from its beginning.
-        decoder = new TextDecoder();
-        pending = "";
-        characters = 0;
-        cutNotice.hidden = true;
-        box.replaceChildren();
-        put(statusLine, "");
-      },
-      onBytes: add,
-      onMessage({ error, ended, isCut }) {
-        if (isCut) {
-          cutNotice.hidden = false;
-          return false;
-        }
-        if (pending) add(new TextEncoder().encode("\n"));
-        if (box.childNodes.length === 0 && !error) put(statusLine, "The log is empty.");
-        else put(statusLine, error ? error.detail : ended ? "The log has ended." : "");
-        return true;
-      },
-      onLost: (why) => put(statusLine, why),
-    });
-  };
+      if (!$("#follow").checked) return;
+      lines.style.minHeight = "";
+      box.scrollTop = box.scrollHeight;
+    }
+
+    onClose({ error }) {
+      if (!this.isConnected) return;
+      if (error) return this.say(error.detail);
+      if (this.#pending) this.onBytes(new TextEncoder().encode("\n"));
+      this.say(this.#characters === 0 ? "The log is empty." : "The log has ended.");
+    }
+  }
 
   /**
    * Lets the terminal set its styles through the CSSOM. The page's policy allows neither style
@@ -151,6 +210,8 @@
     };
   };
 
+  /** Unlike `reset()`, this waits for the output that the terminal has not drawn yet. */
+  const RESET = "\x1bc";
   const SENT = {
     escape: "\x1b",
     tab: "\t",
@@ -161,9 +222,27 @@
     left: "\x1b[D",
   };
 
+  /** Handles the keys that are the page's. No program can tell Shift+Esc from Esc. */
+  const isForShell = (terminal, event) => {
+    if (event.type !== "keydown" || event.altKey) return true;
+    if (event.key === "Escape" && event.shiftKey) {
+      event.preventDefault();
+      $("#terminal").focus();
+      return false;
+    }
+    const key = event.ctrlKey || event.metaKey ? event.key.toLowerCase() : "";
+    // The browser pastes.
+    if (key === "v") return false;
+    if (key !== "c" || !terminal.hasSelection()) return true;
+    event.preventDefault();
+    void navigator.clipboard?.writeText(terminal.getSelection());
+    terminal.clearSelection();
+    return false;
+  };
+
   const createTerminal = () => {
     const screen = $("#terminal");
-    screen.hidden = false;
+    for (const part of [screen, $("#terminal-hint"), $("#keys")]) part.hidden = false;
     allowTerminalStyles();
     const terminal = new Terminal({
       fontFamily: getComputedStyle(document.documentElement).getPropertyValue("--mono"),
@@ -176,6 +255,14 @@
     const fit = new FitAddon.FitAddon();
     terminal.loadAddon(fit);
     terminal.open(screen);
+    // Tab stops at the frame, so that it can pass the terminal in both directions.
+    terminal.textarea.tabIndex = -1;
+    screen.addEventListener("keydown", (event) => {
+      if (event.target !== screen || event.key !== "Enter") return;
+      event.preventDefault();
+      terminal.focus();
+    });
+    terminal.attachCustomKeyEventHandler((event) => isForShell(terminal, event));
     fit.fit();
     new ResizeObserver(() => fit.fit()).observe(screen);
     // An on-screen keyboard covers half of the viewport.
@@ -188,134 +275,123 @@
     return terminal;
   };
 
-  const runTerminal = () => {
-    const button = $("#terminal-open");
-    const statusLine = $("#terminal-said");
-    const keys = $("#keys");
-    const encoder = new TextEncoder();
-    let terminal;
-    let socket;
-    const { connect: path, status } = $("#terminal").dataset;
-    // The entry exists only between pages, so that a copy of this tab does not take its shell.
-    let pid = Number(sessionStorage.getItem(path)) || undefined;
-    sessionStorage.removeItem(path);
-    window.addEventListener("pagehide", () => {
-      if (pid !== undefined) sessionStorage.setItem(path, pid);
-    });
-    let isControl = false;
+  const describeExit = ({ code, signal }) =>
+    signal > 0
+      ? `The shell was ended by signal ${signal}.`
+      : `The shell has ended with code ${code}.`;
 
-    const isOpen = () => socket?.readyState === WebSocket.OPEN;
-    const sendSize = () => {
-      const size = { columns: terminal.cols, rows: terminal.rows };
-      if (isOpen()) socket.send(JSON.stringify({ size }));
-    };
-    const setControl = (next) => {
-      isControl = next;
-      $('[data-key-of-terminal="control"]').setAttribute("aria-pressed", String(next));
-    };
-    const type = (text) => {
-      if (!isOpen()) return;
-      const code = text.toUpperCase().charCodeAt(0);
-      const isLetter = isControl && text.length === 1 && code >= 64 && code < 96;
-      setControl(false);
-      socket.send(encoder.encode(isLetter ? String.fromCharCode(code & 31) : text));
-    };
-    const copyOrPaste = (event) => {
-      const key = event.key.toLowerCase();
-      if (event.type !== "keydown" || !(event.ctrlKey || event.metaKey) || event.altKey)
-        return true;
-      // The browser pastes.
-      if (key === "v") return false;
-      if (key !== "c" || !terminal.hasSelection()) return true;
-      event.preventDefault();
-      void navigator.clipboard?.writeText(terminal.getSelection());
-      terminal.clearSelection();
-      return false;
-    };
-    const create = () => {
-      terminal = createTerminal();
-      terminal.onData(type);
-      terminal.onBinary((text) => {
-        if (isOpen()) socket.send(Uint8Array.from(text, (byte) => byte.charCodeAt(0)));
+  class SandboxTerminal extends SandboxStream {
+    #terminal;
+    /** The daemon's key of the shell. */
+    #shell;
+    #isControl = false;
+    #takesFocus = false;
+
+    begin() {
+      const { connect: entry } = this.dataset;
+      // The entry exists only between pages, so that a copy of this tab does not take its shell.
+      this.#shell = sessionStorage.getItem(entry) ?? undefined;
+      sessionStorage.removeItem(entry);
+      window.addEventListener("pagehide", () => {
+        if (this.#shell !== undefined) sessionStorage.setItem(entry, this.#shell);
       });
-      terminal.onResize(sendSize);
-      terminal.attachCustomKeyEventHandler(copyOrPaste);
-      keys.hidden = false;
-    };
-    const end = (text, keptPid) => {
-      pid = keptPid;
-      socket = undefined;
+      $("#terminal-open").addEventListener("click", () => this.#open());
+      // The text field keeps the focus, so that the on-screen keyboard stays open.
+      $("#keys").addEventListener("pointerdown", (event) => event.preventDefault());
+      $("#keys").addEventListener("click", ({ target }) =>
+        this.#press(target.dataset.keyOfTerminal),
+      );
+      if (this.#shell === undefined) $("#terminal-open").hidden = false;
+      else this.#open();
+    }
+
+    #open() {
+      $("#terminal-open").hidden = true;
+      this.say("Connecting.");
+      this.#takesFocus = true;
+      if (this.#terminal === undefined) {
+        this.#terminal = createTerminal();
+        this.#terminal.onData((text) => this.#type(text));
+        this.#terminal.onBinary((text) =>
+          this.#send(Uint8Array.from(text, (byte) => byte.charCodeAt(0))),
+        );
+        this.#terminal.onResize(() => this.#sendSize());
+      }
+      this.#terminal.reset();
+      void this.keepOpen();
+    }
+
+    plan() {
+      const { cols: columns, rows } = this.#terminal;
+      return { terminal: { columns, rows }, shell: this.#shell };
+    }
+
+    onBytes(bytes) {
+      this.#terminal.write(bytes);
+    }
+
+    onMessage({ started, lostInput }) {
+      if (lostInput) return this.say(`Some input has not reached the shell: ${lostInput.detail}`);
+      const [terminal, { socket }, isNew] = [this.#terminal, this, this.#shell === undefined];
+      this.#shell = started.shell;
+      this.#sendSize();
+      // Without input, because the kept output may have questions that a terminal answers.
       terminal.options.disableStdin = true;
-      put(statusLine, text);
-      put(button, pid === undefined ? "Open another terminal" : "Connect again");
-      button.hidden = false;
-    };
-    const endText = ({ code, signal }) =>
-      signal > 0
-        ? `The shell was ended by signal ${signal}.`
-        : `The shell has ended with code ${code}.`;
-
-    const start = () => {
-      button.hidden = true;
-      put(statusLine, "Connecting.");
-      if (terminal === undefined) create();
-      else if (pid === undefined) terminal.reset();
-      void keepOpen({
-        path,
-        plan: () => ({ terminal: { columns: terminal.cols, rows: terminal.rows }, pid }),
-        opened(next) {
-          socket = next;
-        },
-        onBytes: (bytes) => terminal.write(bytes),
-        onMessage({ started, exited, error, lostInput }) {
-          if (lostInput) {
-            put(statusLine, `Some input has not reached the shell: ${lostInput.detail}`);
-            return false;
-          }
-          if (started) {
-            put(
-              statusLine,
-              pid === undefined ? "" : "Connected again. Output since then is missing.",
-            );
-            pid = started.pid;
-            terminal.options.disableStdin = false;
-            sendSize();
-            terminal.focus();
-            return false;
-          }
-          if (exited) end(endText(exited));
-          else if (error?.code === "sandbox_unavailable") return false;
-          // The shell of a paused sandbox continues with the resume.
-          else if (error?.code === "wrong_status") end(error.detail, pid);
-          else if (error) end(pid === undefined ? error.detail : "The shell has ended.");
-          return true;
-        },
-        onLost(why) {
-          terminal.options.disableStdin = true;
-          put(statusLine, why);
-        },
+      if (started.kept !== "") terminal.write(RESET);
+      terminal.write(Uint8Array.fromBase64(started.kept), () => {
+        if (socket.readyState !== WebSocket.OPEN) return;
+        terminal.options.disableStdin = false;
+        this.say(
+          isNew ? "" : `Connected again.${started.hasGap ? " Some output may be missing." : ""}`,
+        );
+        if (this.#takesFocus) terminal.focus();
+        this.#takesFocus = false;
       });
-    };
+    }
 
-    button.hidden = false;
-    button.addEventListener("click", start);
-    // A connection could resume a paused sandbox.
-    if (pid !== undefined && status === "RUNNING") start();
-    else if (pid !== undefined) put(button, "Connect again");
-    // The text field keeps the focus, so that the on-screen keyboard stays open.
-    keys.addEventListener("pointerdown", (event) => event.preventDefault());
-    keys.addEventListener("click", async ({ target }) => {
-      const key = target.dataset.keyOfTerminal;
-      if (key === "control") setControl(!isControl);
+    onClose({ error, exited }) {
+      if (!this.isConnected) return;
+      this.#terminal.options.disableStdin = true;
+      if (error && this.#shell !== undefined) {
+        const isPaused = error.code === "wrong_status";
+        return this.say(isPaused ? "The shell waits until the sandbox runs again." : error.detail);
+      }
+      [this.isWanted, this.#shell] = [false, undefined];
+      this.say(error?.detail ?? (exited ? describeExit(exited) : "The shell has ended."));
+      put($("#terminal-open"), "Open another terminal");
+      $("#terminal-open").hidden = false;
+    }
+
+    #send(data) {
+      if (this.socket?.readyState === WebSocket.OPEN) this.socket.send(data);
+    }
+
+    #sendSize() {
+      this.#send(JSON.stringify({ size: this.plan().terminal }));
+    }
+
+    #setControl(isControl) {
+      this.#isControl = isControl;
+      $('[data-key-of-terminal="control"]').setAttribute("aria-pressed", String(isControl));
+    }
+
+    #type(text) {
+      const code = text.toUpperCase().charCodeAt(0);
+      const isLetter = this.#isControl && text.length === 1 && code >= 64 && code < 96;
+      this.#setControl(false);
+      this.#send(new TextEncoder().encode(isLetter ? String.fromCharCode(code & 31) : text));
+    }
+
+    async #press(key) {
+      if (key === "control") this.#setControl(!this.#isControl);
       else if (key === "paste") {
         const text = await navigator.clipboard?.readText().catch(() => undefined);
-        if (text === undefined)
-          put(statusLine, "This browser lets you paste only by its own menu.");
-        else terminal.paste(text);
-      } else if (key in SENT) type(SENT[key]);
-      terminal.focus();
-    });
-  };
+        if (text === undefined) this.say("This browser lets you paste only by its own menu.");
+        else this.#terminal.paste(text);
+      } else if (key in SENT) this.#type(SENT[key]);
+      this.#terminal.focus();
+    }
+  }
 
   /** Sends files with their progress. The form also works by itself. */
   const sendFiles = (event) => {
@@ -343,17 +419,18 @@
     };
     request.onerror = () => fail("The connection was lost. Files that were sent whole are there.");
     request.open("POST", form.action);
-    // Browsers send the names `"` and `%22` alike, and change line breaks in fields.
+    // Browsers send the names `"` and `%22` alike.
     const data = new FormData(form);
     const files = data.getAll("file");
     data.delete("file");
-    data.set("path", encodeURIComponent(form.elements.path.value));
     data.set("names", "encoded");
     for (const file of files) data.append("file", file, encodeURIComponent(file.name));
     request.send(data);
   };
 
-  if ($("#console")) showLog();
-  if ($("#terminal-open")) runTerminal();
-  $("form[data-upload]")?.addEventListener("submit", sendFiles);
+  customElements.define("sandbox-log", SandboxLog);
+  customElements.define("sandbox-terminal", SandboxTerminal);
+  document.addEventListener("submit", (event) => {
+    if (event.target.matches("[data-upload]")) sendFiles(event);
+  });
 })();

@@ -84,7 +84,11 @@ export interface SandboxSockets {
     readonly from: string;
     readonly sandboxId: string;
     /** Without it, the socket carries the log. */
-    readonly terminal?: { readonly columns: number; readonly rows: number; readonly pid?: number };
+    readonly terminal?: {
+      readonly columns: number;
+      readonly rows: number;
+      readonly shell?: string;
+    };
   }): string;
 }
 

@@ -188,12 +188,12 @@ async function connect(ui: Ui, c: UiContext): Promise<Response> {
     if (body === null) throw new AppError("invalid_request", "the body is no JSON object");
     const size = terminalSchema.optional().safeParse(body.terminal);
     if (!size.success) throw new AppError("invalid_request", "the terminal has no valid size");
-    const pid = typeof body.pid === "number" ? { pid: body.pid } : {};
+    const shell = typeof body.shell === "string" ? { shell: body.shell } : {};
     // The API checks the role when the socket is opened.
     const address = ui.sandboxSockets.prepare({
       ...identifyVisitor(c),
       sandboxId: c.req.param("id") ?? "",
-      ...(size.data === undefined ? {} : { terminal: { ...size.data, ...pid } }),
+      ...(size.data === undefined ? {} : { terminal: { ...size.data, ...shell } }),
     });
     c.set("passedOn", true);
     return c.json({ address });

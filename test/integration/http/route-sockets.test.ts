@@ -229,7 +229,8 @@ test("the page's terminal reports refused input, and passes on later input", asy
       terminal,
       socket,
       clock: steppedClock(),
-      readers: new Map(),
+      random: { uuid: () => "1" },
+      outputs: new Map(),
     }).run();
   });
   await once(server, "listening");

@@ -20,6 +20,7 @@ import { joinUpgraded } from "../forward/proxy.ts";
 import type { SandboxRelay } from "../kit/ports.ts";
 import type { Revocations } from "../kit/revocations.ts";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
+import type { ShellOutput } from "./shell-output.ts";
 import { TerminalSocket, type TerminalPlan } from "./terminal-socket.ts";
 import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
 
@@ -112,7 +113,7 @@ async function serveLog({ api, plan, socket }: LogSocketDeps): Promise<void> {
   const call = { caller, from, path: `/log?follow=true&tail=${MAX_LINES}`, signal: left.signal };
   const response = await api.send(sandboxId, call);
   if (response.ok && response.body !== null) {
-    if (Number(response.headers.get(LOG_HEADERS.start)) > 0) sendMessage(socket, { isCut: true });
+    sendMessage(socket, { opened: { isCut: Number(response.headers.get(LOG_HEADERS.start)) > 0 } });
     const reader = response.body.getReader();
     left.signal.addEventListener("abort", () => void reader.cancel().catch(() => undefined));
     for (let part = await reader.read(); !part.done; part = await reader.read()) {
@@ -139,14 +140,14 @@ export function createSandboxSockets(deps: {
     maxPayload: MESSAGE_BYTES,
     perMessageDeflate: false,
   });
-  const readers = new Map<string, TerminalSocket>();
+  const outputs = new Map<string, ShellOutput>();
 
   const serve = async (socket: WebSocket, plan: SocketPlan): Promise<void> => {
     keepAlive(socket, clock);
     socket.on("error", () => undefined);
     const { terminal } = plan;
     if (terminal === undefined) return serveLog({ api, plan, socket });
-    await new TerminalSocket({ api, plan, terminal, socket, clock, readers }).run();
+    await new TerminalSocket({ api, plan, terminal, socket, clock, random, outputs }).run();
   };
 
   return {

@@ -7,15 +7,19 @@ import {
   toErrorCode,
   type Clock,
   type ProcessEvent,
+  type ProcessInfo,
+  type Random,
+  type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxApi, SandboxCall, Visitor } from "./sandbox-api.ts";
+import { ShellOutput, type Viewer } from "./shell-output.ts";
 import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
 
 export interface TerminalPlan {
   readonly columns: number;
   readonly rows: number;
-  /** A shell that runs already, after a lost connection. */
-  readonly pid?: number;
+  /** The key of a shell that an earlier socket has started. */
+  readonly shell?: string | undefined;
 }
 
 interface TerminalDeps {
@@ -24,12 +28,15 @@ interface TerminalDeps {
   readonly terminal: TerminalPlan;
   readonly socket: WebSocket;
   readonly clock: Pick<Clock, "after">;
-  /** By shell: the socket that reads it, or did so until its connection was lost. */
-  readonly readers: Map<string, TerminalSocket>;
+  readonly random: Pick<Random, "uuid">;
+  /** By sandbox and key of the shell. */
+  readonly outputs: Map<string, ShellOutput>;
 }
 
 /** A shell waits this long for a reader who has lost the connection, or looks at other pages. */
 const LEFT_MS = 60 * 60_000;
+/** A page cannot tell whether it is closed or only loaded again. */
+const RELOAD_MS = 10_000;
 /** Codes of connections that the page has closed itself. */
 const CLOSED = new Set([1_000, 1_001, 1_005]);
 const SIGHUP = 1;
@@ -38,17 +45,8 @@ const SHELL = ["/bin/sh", "-c", "[ -x /bin/bash ] && exec /bin/bash -i; exec /bi
 
 export const messageSchema = z.looseObject({ size: terminalSchema.optional() });
 
-type Reader = ReadableStreamDefaultReader<Uint8Array>;
-
-async function* eventsIn(reader: Reader): AsyncGenerator<ProcessEvent> {
-  const decoder = new TextDecoder();
-  let held = "";
-  for (let next = await reader.read(); !next.done; next = await reader.read()) {
-    const lines = (held + decoder.decode(next.value, { stream: true })).split("\n");
-    held = lines.pop() ?? "";
-    for (const line of lines) yield JSON.parse(line) as ProcessEvent;
-  }
-}
+/** A shell's pid, or the message that tells the page why there is none. */
+type Found = number | { readonly error: ProcessEvent["error"] } | { readonly ended: true };
 
 const toBytes = (data: RawData): Uint8Array =>
   Array.isArray(data)
@@ -57,76 +55,110 @@ const toBytes = (data: RawData): Uint8Array =>
       ? Buffer.from(data)
       : data;
 
-export class TerminalSocket {
+export class TerminalSocket implements Viewer {
   readonly #deps: TerminalDeps;
+  /** The last word of the shell's command. After a restart, another process may have its pid. */
+  readonly #key: string;
+  readonly #outputKey: string;
   #pid: number | undefined;
   #input: WritableStreamDefaultWriter<Uint8Array> | undefined;
-  #output: Reader | undefined;
-  #end: { cancel(): void } | undefined;
-  /** The shell has exited, or another socket has it. */
+  /** The shell's output has ended, or another socket has it. */
   #isOver = false;
 
   constructor(deps: TerminalDeps) {
     this.#deps = deps;
-    this.#pid = deps.terminal.pid;
+    this.#key = deps.terminal.shell ?? `terminal-${deps.random.uuid()}`;
+    this.#outputKey = `${deps.plan.sandboxId}/${this.#key}`;
   }
 
   async run(): Promise<void> {
-    const { socket } = this.#deps;
-    const left = new AbortController();
+    const { socket, terminal } = this.#deps;
     socket.on("message", (data, isBinary) => {
       if (isBinary) void this.#type(toBytes(data));
       else this.#change(new TextDecoder().decode(toBytes(data)));
     });
-    socket.once("close", (code) => {
-      left.abort();
-      void this.#close(code);
+    const closed = new Promise<number>((resolve) => socket.once("close", resolve));
+    const output = await (terminal.shell === undefined ? this.#start() : this.#continue());
+    if (output === undefined) return socket.close();
+    const code = await closed;
+    this.#input?.close().catch(() => undefined);
+    if (!this.#deps.outputs.has(this.#outputKey)) return;
+    output.detach(this, CLOSED.has(code) && !this.#isOver ? RELOAD_MS : LEFT_MS, () => {
+      this.#deps.outputs.delete(this.#outputKey);
+      this.#hangUp().catch(() => undefined);
     });
-    const response = await this.#open(left.signal);
-    if (response.ok && response.body !== null) await this.#show(response.body);
-    else sendMessage(socket, { error: await readApiError(response) });
+  }
+
+  show(bytes: Uint8Array): Promise<void> {
+    return sendBytes(this.#deps.socket, bytes);
+  }
+
+  end(last?: ProcessEvent): void {
+    const { socket, outputs } = this.#deps;
+    this.#isOver = true;
+    if (last === undefined) return socket.terminate();
+    if (last.exited !== undefined) outputs.delete(this.#outputKey);
+    sendMessage(socket, last);
     socket.close();
   }
 
-  async #open(signal: AbortSignal): Promise<Response> {
+  async #start(): Promise<ShellOutput | undefined> {
     const { columns, rows } = this.#deps.terminal;
-    if (this.#pid !== undefined) {
-      await this.#deps.readers.get(this.#key())?.giveUp();
-      const response = await this.#send({ path: `/processes/${this.#pid}/output`, signal });
-      if (response.ok) this.#resize({ columns, rows });
-      return response;
-    }
     const body = JSON.stringify({
-      command: SHELL,
+      command: [...SHELL, this.#key],
       stdin: true,
       terminal: { columns, rows },
       env: { TERM: "xterm-256color", COLORTERM: "truecolor" },
     });
-    return this.#send({ method: "POST", path: "/processes", body, signal });
+    return this.#read(await this.#send({ method: "POST", path: "/processes", body }));
   }
 
-  async #show(body: ReadableStream<Uint8Array>): Promise<void> {
-    const { socket, readers } = this.#deps;
-    this.#output = body.getReader();
-    try {
-      for await (const event of eventsIn(this.#output)) {
-        const { started, stdout, stderr, exited, error } = event;
-        if (started !== undefined) {
-          this.#pid = started.pid;
-          // After a restart of the sandbox, a shell may get the id of a shell that still waits here.
-          const earlier = readers.get(this.#key());
-          if (earlier !== undefined) earlier.#forget();
-          readers.set(this.#key(), this);
-        }
-        const text = stdout ?? stderr;
-        if (text !== undefined) await sendBytes(socket, Buffer.from(text, "base64"));
-        if (exited !== undefined) this.#forget();
-        if (started ?? exited ?? error) sendMessage(socket, event);
-        if (socket.readyState !== socket.OPEN) return;
-      }
-    } catch {
-      // The connection to the sandbox's node was lost: the page tries again.
-    }
+  /** The search also shows that this visitor may see the kept output. */
+  async #continue(): Promise<ShellOutput | undefined> {
+    const found = await this.#findShell();
+    if (typeof found !== "number") return void sendMessage(this.#deps.socket, found);
+    const output = this.#deps.outputs.get(this.#outputKey);
+    if (output?.isReading !== true)
+      return this.#read(await this.#send({ path: `/processes/${found}/output` }));
+    output.attach(this);
+    this.#reportStart(found, output, false);
+    return output;
+  }
+
+  /** Does not resume a paused sandbox, as a request for its processes might. */
+  async #findShell(): Promise<Found> {
+    const described = await this.#send({ path: "?all=true" });
+    if (!described.ok) return { error: await readApiError(described) };
+    const { status } = (await described.json()) as SandboxInfo;
+    if (status === "STOPPED" || status === "DELETED") return { ended: true };
+    if (status !== "RUNNING")
+      return { error: { code: "wrong_status", detail: "the sandbox does not run" } };
+    const listed = await this.#send({ path: "/processes" });
+    if (!listed.ok) return { error: await readApiError(listed) };
+    const { items } = (await listed.json()) as { items: ProcessInfo[] };
+    return items.find(({ command }) => command.at(-1) === this.#key)?.pid ?? { ended: true };
+  }
+
+  async #read(response: Response): Promise<ShellOutput | undefined> {
+    const { socket, outputs, clock, terminal } = this.#deps;
+    if (!response.ok || response.body === null)
+      return void sendMessage(socket, { error: await readApiError(response) });
+    const output = outputs.getOrInsertComputed(this.#outputKey, () => new ShellOutput(clock));
+    output.attach(this);
+    const hasGap = terminal.shell !== undefined;
+    void output.read(response.body, (pid) => this.#reportStart(pid, output, hasGap));
+    return output;
+  }
+
+  #reportStart(pid: number, { kept }: ShellOutput, hasGap: boolean): void {
+    this.#pid = pid;
+    const started = { shell: this.#key, kept: kept.toString("base64"), hasGap };
+    sendMessage(this.#deps.socket, { started });
+  }
+
+  async #hangUp(): Promise<void> {
+    const found = await this.#findShell();
+    if (typeof found === "number") await this.#control(found, { signal: SIGHUP });
   }
 
   async #type(bytes: Uint8Array): Promise<void> {
@@ -164,56 +196,15 @@ export class TerminalSocket {
   #change(text: string): void {
     try {
       const { size } = messageSchema.parse(JSON.parse(text));
-      if (size !== undefined) this.#resize(size);
+      if (size !== undefined && this.#pid !== undefined && !this.#isOver)
+        this.#control(this.#pid, { terminal: size }).catch(() => undefined);
     } catch {
       // A message of another version of the page.
     }
   }
 
-  #resize(terminal: { readonly columns: number; readonly rows: number }): void {
-    this.#control({ terminal });
-  }
-
-  #control(change: object): void {
-    if (this.#pid === undefined || this.#isOver) return;
-    const path = `/processes/${this.#pid}`;
-    this.#send({ method: "PUT", path, body: JSON.stringify(change) }).catch(() => undefined);
-  }
-
-  /** Leaves the shell to another socket. A connection may be lost long before this is noticed. */
-  async giveUp(): Promise<void> {
-    this.#forget();
-    await this.#stop();
-    this.#deps.socket.terminate();
-  }
-
-  #forget(): void {
-    this.#isOver = true;
-    this.#end?.cancel();
-    const { readers } = this.#deps;
-    if (readers.get(this.#key()) === this) readers.delete(this.#key());
-  }
-
-  async #stop(): Promise<void> {
-    this.#input?.close().catch(() => undefined);
-    await this.#output?.cancel().catch(() => undefined);
-  }
-
-  /** Ends the shell of a closed page. One that was only cut off can be found again. */
-  async #close(code: number): Promise<void> {
-    const end = () => {
-      this.#control({ signal: SIGHUP });
-      this.#forget();
-    };
-    if (this.#pid !== undefined && !this.#isOver) {
-      if (CLOSED.has(code)) end();
-      else this.#end = this.#deps.clock.after(LEFT_MS, end);
-    }
-    await this.#stop();
-  }
-
-  #key(): string {
-    return `${this.#deps.plan.sandboxId}/${this.#pid ?? 0}`;
+  #control(pid: number, change: object): Promise<Response> {
+    return this.#send({ method: "PUT", path: `/processes/${pid}`, body: JSON.stringify(change) });
   }
 
   #send(call: Omit<SandboxCall, keyof Visitor>): Promise<Response> {
