@@ -176,7 +176,7 @@ test("a name that is not UTF-8 is listed, watched and changed, and no other file
   expect(names).toEqual(["d\xe9", "d\xe9/\xe9", "d\xe9/\xe9/moved"]);
   await expect(box.files.read(`${folder}/none`)).rejects.toThrow("/names/d\\xE9/none: no such");
 
-  for (const path of ["a%E9", "a%00E9", "a%EF%BF%BD%00e9"]) {
+  for (const path of ["a%E9", "a%00E9", "a%EF%BF%BD%00e9", ".."]) {
     const { status } = await daemon.request(
       "DELETE",
       `/v1/sandboxes/box/files?path=/names/${path}`,

@@ -76,7 +76,7 @@ describe.each(["its own node", "another node"])("a sandbox's page on %s", (which
     expect((await readFile(join(dir, "back"))).equals(large)).toBe(true);
     await row.getByRole("link", { name: "Remove" }).click();
     await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
-    await page.getByText("It was removed.").waitFor();
+    await page.getByText("/tmp/large ä.bin was removed.").waitFor();
     expect(await row.count()).toBe(0);
     for (const name of odd) {
       const query = new URLSearchParams({
@@ -313,7 +313,7 @@ test("the terminal and the log follow what happens to the sandbox elsewhere", as
   await expectOutput(page, "echo $own back", "first back");
   await expectLog("rolled-back");
 
-  await change("changing", "move", { node_id: "b" });
+  await change("changing", "move", { node: "b" });
   await expectOutput(page, "echo $own moved", "first moved");
   await expectLog("moved");
 
@@ -327,6 +327,37 @@ test("the terminal and the log follow what happens to the sandbox elsewhere", as
   await expectLog("booted");
   await a.request("DELETE", "/v1/sandboxes/changing");
   await page.locator("#terminal").waitFor({ state: "detached" });
+  await page.close();
+});
+
+test("the files' heading is live, and the guest is read again only after a start", async () => {
+  await run("resting");
+  await shell("resting", "echo text > /tmp/note");
+  const { sandbox_id: id } = await a.get("/v1/sandboxes/resting");
+  const countReads = async () =>
+    (await a.items("/v1/audit?limit=500")).filter(
+      ({ subject, action }) => subject === id && String(action).includes("/files"),
+    ).length;
+  const page = await openPage();
+  const remove = page.getByRole("link", { name: "Remove" });
+  await page.goto(`${a.url}/ui/sandboxes/resting/files?path=/tmp`);
+  await remove.waitFor();
+  await expect.poll(countReads).toBe(1);
+  await change("resting", "stop", { grace_s: 0 });
+  await page.locator("h1").getByText("Stopped").waitFor();
+  await remove.waitFor({ state: "detached" });
+  expect(await countReads()).toBe(1);
+
+  await followLink(page, "Read its files again");
+  await page.getByText("its files cannot be changed").waitFor();
+  expect(await remove.count()).toBe(0);
+  await followLink(page, "note");
+  await page.getByText("text", { exact: true }).waitFor();
+  expect(await remove.count()).toBe(0);
+  await change("resting", "start");
+  await remove.waitFor();
+  await expect.poll(countReads).toBe(4);
+  await a.request("DELETE", "/v1/sandboxes/resting");
   await page.close();
 });
 

@@ -414,7 +414,8 @@
       if (loaded === total) put(statusLine, "Sent. The sandbox is writing the last of it.");
     };
     request.onload = () => {
-      if (request.status < 400) location.assign(request.responseURL);
+      if (request.status < 400)
+        location.assign(request.getResponseHeader("location") ?? request.responseURL);
       else fail(readReason(request.responseText, request.status));
     };
     request.onerror = () => fail("The connection was lost. Files that were sent whole are there.");

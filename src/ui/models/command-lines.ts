@@ -69,8 +69,6 @@ export const commandLines = {
   sandboxLog: (id: string): string => line("sandbox", "logs", "-f", id),
   copyFrom: (id: string, path: string): string => line("sandbox", "cp", `${id}:${path}`, "."),
   copyTo: (id: string, path: string): string => line("sandbox", "cp", "FILE", `${id}:${path}`),
-  removeFile: (id: string, path: string): string =>
-    line("sandbox", "exec", id, "--", "rm", "-r", path),
   cluster: (): string => line("cluster", "status"),
   makeToken: (ttlSeconds: number, uses: number): string =>
     line("cluster", "token", "--ttl", String(ttlSeconds), "--uses", String(uses)),

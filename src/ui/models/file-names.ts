@@ -8,6 +8,17 @@ import {
   describeFileName,
   encodeFileName,
 } from "../../domain/index.ts";
+import { sandboxPath } from "./sandboxes.ts";
+
+/** A file as the API describes it. */
+export interface SandboxFile {
+  readonly name: string;
+  readonly type: "file" | "folder" | "other";
+  readonly size_bytes: number;
+  readonly mode: number;
+  readonly modified_at: string;
+  readonly target?: string;
+}
 
 /** Characters without a shape, other spaces, and a space that is not alone between two words. */
 const INVISIBLE = /(?! )[\p{C}\p{Z}\p{DI}]|(?<=^|[/ ]) | (?=$|[/ ])/gu;
@@ -31,3 +42,7 @@ export function parsePath(shown = ""): string {
   });
   return absolutePath("/", decodeFileName(Uint8Array.from(bytes)));
 }
+
+/** Address of a page about a path. */
+export const filesPath = (id: string, path: string, action = ""): string =>
+  `${sandboxPath(id, `/files${action}`)}?${new URLSearchParams({ path: showPath(path) }).toString()}`;

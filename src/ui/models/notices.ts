@@ -13,8 +13,6 @@ const NOTICES = {
   "job-cancelled": "The job is being cancelled.",
   "sandbox-started": "The sandbox was started.",
   "sandbox-deleted": "The sandbox was deleted.",
-  "files-uploaded": "The upload is complete.",
-  "file-removed": "It was removed.",
   "node-drained": "The node is drained.",
   "node-evacuating": "The node is drained, and moves its sandboxes and volumes away.",
   "garbage-collected": "Everything due was removed. The rest is shown below.",

@@ -1,32 +1,48 @@
 /** Folders and files of a sandbox. */
 import { isUpgraded } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { FILE_ACTIONS, findChangeObstacle } from "../actions/files.ts";
+import { commandBox, emptyState, timeAgo } from "../frame/bits.ts";
 import { formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
-import { commandBox, confirmLink, emptyState, timeAgo } from "../frame/bits.ts";
+import type { PageContext } from "../frame/layout.ts";
+import { folded, noMatch, paged, searchField, sortField } from "../fragments/lists.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { showPath } from "../models/file-names.ts";
-import { modeText, parentPath, sandboxName, sandboxPath, within } from "../models/sandboxes.ts";
-import { folded, noMatch, paged, searchField, sortField } from "../fragments/lists.ts";
+import { type SandboxFile, filesPath, showPath } from "../models/file-names.ts";
 import type { ListPage } from "../models/paging.ts";
+import { modeText, parentPath, sandboxName, sandboxPath, within } from "../models/sandboxes.ts";
 import { type SortColumns, byNumber, byText, byTime } from "../models/sorting.ts";
 import { type SandboxHead, sandboxHead } from "./sandbox-head.ts";
 
-/** A file as the API describes it. */
-export interface SandboxFile {
-  readonly name: string;
+export interface FilesModel {
+  readonly page: PageContext;
+  readonly sandbox: SandboxHead;
+  readonly id: string;
   readonly path: string;
-  readonly type: "file" | "folder" | "other";
-  readonly size_bytes: number;
-  readonly mode: number;
-  readonly modified_at: string;
-  readonly target?: string;
 }
 
-/** Address of a page about a path. */
-export const filesPath = (id: string, path: string, action = ""): string =>
-  `${sandboxPath(id, `/files${action}`)}?${new URLSearchParams({ path: showPath(path) }).toString()}`;
+export const filesTitle = ({ box }: SandboxHead): string => `Files of ${sandboxName(box)}`;
+
+/**
+ * Each read of the guest is an audit row and keeps the sandbox awake, so updates leave the files
+ * alone. They replace only files that were read before a rollback or in another status.
+ * @param content is absent in an update
+ */
+export function filesPage(sandbox: SandboxHead, address: string, content?: Html): Html {
+  const { sandbox_id, status, rolled_back_at = "", asleep_since } = sandbox.box;
+  const id = ["files", sandbox_id, status, rolled_back_at.replaceAll(/\D/g, "")].join("-");
+  const load = html`hx-get="${address}" hx-trigger="load" hx-select="#${id}" hx-target="#${id}"
+  hx-swap="outerHTML"`;
+  const outdated = html`<p
+    class="place"
+    ${status === "RUNNING" && asleep_since === undefined ? load : nothing}
+  >
+    <span>The sandbox has changed. <a href="${address}">Read its files again</a></span>
+  </p>`;
+  return html`<div id="sandbox-head">${sandboxHead(sandbox, filesTitle(sandbox))}</div>
+    <div id="${id}" hx-morph-skip>${content ?? outdated}</div>`;
+}
 
 /** Each folder of the path as a link. */
 const crumbs = (id: string, path: string): Html => {
@@ -43,23 +59,24 @@ const crumbs = (id: string, path: string): Html => {
   </p>`;
 };
 
-export const filesTitle = ({ box }: SandboxHead): string => `Files of ${sandboxName(box)}`;
-
-const head = (sandbox: SandboxHead, id: string, path: string, actions: Html): Html =>
-  html`<div id="sandbox-head">${sandboxHead(sandbox, filesTitle(sandbox))}</div>
-    <div class="place">
-      ${crumbs(id, path)}
-      <p class="acts">${actions}</p>
-    </div>`;
-
-/** The disk of a stopped sandbox can only be read. */
-const isReadOnly = ({ box }: SandboxHead): boolean => box.status === "STOPPED";
+const place = ({ id, path }: FilesModel, actions: Html): Html =>
+  html`<div class="place">
+    ${crumbs(id, path)}
+    <p class="acts">${actions}</p>
+  </div>`;
 
 /** A command's arguments are UTF-8, and its box shows one line. */
 const copyBox = (command: string, path: string, label: string): Html =>
   /\p{Cc}/u.test(path) ? nothing : commandBox(command, label);
 
-const row = ({ page, sandbox, id, path: folder }: FolderModel, file: SandboxFile): Html => {
+const removeLink = ({ page, sandbox: { box } }: FilesModel, path: string, look: string): Html =>
+  actionLink(FILE_ACTIONS.remove, { box, path }, page.visitor, {
+    look,
+    query: { path: showPath(path) },
+  });
+
+const row = (model: FilesModel, file: SandboxFile): Html => {
+  const { page, sandbox, id, path: folder } = model;
   const name = showPath(file.name);
   const path = within(folder, file.name);
   const isFolder = file.type === "folder";
@@ -89,8 +106,7 @@ const row = ({ page, sandbox, id, path: folder }: FolderModel, file: SandboxFile
               >Download<span class="vh"> ${name}</span></a
             >`
       }
-      ${isReachable ? nothing : html`<span class="dim">Upgrade its node, or use the terminal</span>`}
-      ${isReadOnly(sandbox) || !isReachable ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger small")}
+      ${isReachable ? removeLink(model, path, "danger small") : html`<span class="dim">Upgrade its node, or use the terminal</span>`}
     </td>
   </tr>`;
 };
@@ -104,7 +120,7 @@ export const FILE_COLUMNS: SortColumns<SandboxFile> = {
 };
 
 /** The files are the last field, so that all others are known when the first file arrives. */
-const uploadForm = (page: PageContext, id: string, path: string): Html =>
+const uploadForm = ({ page, id, path }: FilesModel): Html =>
   html`<form
     class="card form upload"
     method="post"
@@ -112,7 +128,8 @@ const uploadForm = (page: PageContext, id: string, path: string): Html =>
     enctype="multipart/form-data"
     data-upload
   >
-    ${formFields(page)}<input type="hidden" name="path" value="${showPath(path)}" />
+    <input type="hidden" name="csrf_token" value="${page.token}" />
+    <input type="hidden" name="path" value="${showPath(path)}" />
     <div class="field">
       <label for="upload">Upload files to this folder</label
       ><input id="upload" name="file" type="file" multiple required aria-describedby="h-upload" />
@@ -122,23 +139,29 @@ const uploadForm = (page: PageContext, id: string, path: string): Html =>
       <progress max="100" value="0" aria-label="Sent"></progress>
       <p class="hint" role="status"></p>
     </div>
-    <div class="acts">${submitButton(page, "Upload", "primary")}</div>
+    <div class="acts"><button type="submit" class="btn primary">Upload</button></div>
   </form>`;
 
-export interface FolderModel {
-  readonly page: PageContext;
-  readonly sandbox: SandboxHead;
-  /** Name or id of the sandbox. */
-  readonly id: string;
-  readonly path: string;
-  readonly files: ListPage<SandboxFile>;
-  /** Why the folder cannot be listed. */
-  readonly problem: string | undefined;
-}
+const folderForm = ({ id, path }: FilesModel, fields: Html): Html =>
+  html`<form class="filter" method="get" action="${sandboxPath(id, "/files")}">
+    <label for="folder" class="vh">Folder</label
+    ><input
+      id="folder"
+      name="path"
+      value="${showPath(path)}"
+      autocomplete="off"
+      autocapitalize="off"
+      spellcheck="false"
+    />${fields}<button type="submit" class="btn">Go</button>
+  </form>`;
 
-export function folderPage(model: FolderModel): Html {
-  const { page, sandbox, id, path, files, problem } = model;
-  const isStopped = isReadOnly(sandbox);
+export const unreadablePath = (model: FilesModel, reason: string): Html =>
+  html`${place(model, nothing)}${folderForm(model, nothing)}
+    <p class="err" role="alert">${reason}</p>`;
+
+export function folderContent(model: FilesModel, files: ListPage<SandboxFile>): Html {
+  const { page, sandbox, id, path } = model;
+  const isReadOnly = findChangeObstacle(sandbox.box, page.visitor) !== undefined;
   const { sorting } = files;
   const up = parentPath(path);
   const rows = files.items.map((file) => row(model, file));
@@ -148,65 +171,42 @@ export function folderPage(model: FolderModel): Html {
       download
       >Download all</a
     >`;
-  const form = html`<form class="filter" method="get" action="${sandboxPath(id, "/files")}">
-    <label for="folder" class="vh">Folder</label
-    ><input
-      id="folder"
-      name="path"
-      value="${showPath(path)}"
-      autocomplete="off"
-      autocapitalize="off"
-      spellcheck="false"
-    />${searchField("text", "Name", files.text)}${sortField(sorting)}<button
-      type="submit"
-      class="btn"
-    >
-      Go
-    </button>
-  </form>`;
-  if (problem !== undefined)
-    return html`${head(sandbox, id, path, nothing)}${form}
-      <p class="err" role="alert">${problem}</p>`;
-  return html`${head(sandbox, id, path, actions)}${folded(form, files.text !== "")}
+  const form = folderForm(
+    model,
+    join([searchField("text", "Name", files.text), sortField(sorting)]),
+  );
+  return html`${place(model, actions)}${folded(form, files.text !== "")}
   ${
     rows.length === 0
       ? files.text !== ""
         ? noMatch(filesPath(id, path), sorting)
-        : emptyState("This folder is empty", isStopped ? "" : "Upload files to it below.")
+        : emptyState("This folder is empty", isReadOnly ? "" : "Upload files to it below.")
       : paged(files, html`<div class="files">${table("Files", HEADS, rows, { sorting })}</div>`)
   }
   ${
-    isStopped
-      ? html`<p class="sub">The sandbox is stopped. Start it to change its files.</p>`
-      : html`<section>${uploadForm(page, id, path)}</section>`
+    isReadOnly
+      ? html`<p class="sub">The sandbox does not run, so its files cannot be changed.</p>`
+      : html`<section>${uploadForm(model)}</section>`
   }
   ${copyBox(commandLines.copyFrom(id, path), path, "Download")}
-  ${isStopped ? nothing : copyBox(commandLines.copyTo(id, path), path, "Upload")}`;
+  ${isReadOnly ? nothing : copyBox(commandLines.copyTo(id, path), path, "Upload")}`;
 }
 
-export interface FileModel {
-  readonly sandbox: SandboxHead;
-  readonly id: string;
-  readonly path: string;
-  /** Undefined if it is not text. */
-  readonly text: string | undefined;
-  /** Only the beginning is shown. */
-  readonly isCut: boolean;
-}
-
-const fileActions = (sandbox: SandboxHead, id: string, path: string): Html =>
-  html`<a class="btn primary" href="${filesPath(id, path, "/download")}" download>Download</a
+/** @param text is undefined if the file is not text */
+export function fileContent(model: FilesModel, text: string | undefined, isCut: boolean): Html {
+  const { id, path } = model;
+  const actions = html`<a class="btn primary" href="${filesPath(id, path, "/download")}" download
+      >Download</a
     ><a class="btn" href="${filesPath(id, parentPath(path) ?? "/")}">Its folder</a
-    >${isReadOnly(sandbox) ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger")}`;
-
-export const filePage = ({ sandbox, id, path, text, isCut }: FileModel): Html =>
-  html`${head(sandbox, id, path, fileActions(sandbox, id, path))}
+    >${removeLink(model, path, "danger")}`;
+  return html`${place(model, actions)}
     <section>
       ${
         text === undefined
           ? emptyState("This file is not text", "Download it to look at it.")
-          : html`<pre class="file" tabindex="0" aria-label="Content">${text}</pre>`
+          : html`<pre class="file" tabindex="0" aria-label="Content">${`\n${text}`}</pre>`
       }
       ${isCut && text !== undefined ? html`<p class="pager">Only the beginning is shown.</p>` : nothing}
     </section>
     ${copyBox(commandLines.copyFrom(id, path), path, "Download")}`;
+}

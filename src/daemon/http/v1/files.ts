@@ -127,7 +127,10 @@ const remove = route(
         "/path",
         "must name the folder to remove, instead of ending in ., .. or ~",
       );
-    await changeFiles(deps, c, query.path, (guest, path) => guest.folders.remove(path));
+    await changeFiles(deps, c, query.path, (guest, path) => {
+      if (posix.normalize(path) === "/") throw invalidField("/path", "must not be the root folder");
+      return guest.folders.remove(path);
+    });
     return new Response(null, { status: 204 });
   },
 );
