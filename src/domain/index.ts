@@ -1,4 +1,5 @@
 export * from "./access/access-token.ts";
+export * from "./access/admin-access.ts";
 export * from "./access/audit.ts";
 export type * from "./access/call-context.ts";
 export * from "./access/ownership.ts";
@@ -78,7 +79,9 @@ export * from "./catalog/record-indexes.ts";
 export * from "./catalog/status-counts.ts";
 export * from "./cluster/cluster.ts";
 export * from "./cluster/liveness.ts";
+export * from "./cluster/join-token-state.ts";
 export * from "./cluster/losses.ts";
+export * from "./cluster/member-changes.ts";
 export * from "./cluster/quorum.ts";
 export * from "./cluster/voter-changes.ts";
 export * from "./cluster/reach.ts";

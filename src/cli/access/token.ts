@@ -1,9 +1,16 @@
 /** `token`: access tokens for people and programs that reach the API over TCP. */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { ROLES, ROLE_DESCRIPTIONS, durationProblem, parseDurationMs } from "../../domain/core.ts";
+import {
+  ROLES,
+  ROLE_DESCRIPTIONS,
+  durationProblem,
+  listRevocationWarnings,
+  parseDurationMs,
+} from "../../domain/core.ts";
 import type { AccessTokenView } from "../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, table } from "../kit/table.ts";
+import type { Client } from "../../client/api/client.ts";
 import type { BodyOf } from "../../client/api/route-types.ts";
 
 /** Keeps `never` as it is, because commander turns an undefined value into an empty text. */
@@ -25,8 +32,21 @@ interface CreateFlags {
   readonly e2b?: boolean;
 }
 
+const UNKNOWN_CALLER = { actor: "", role: "" };
+
 const formatExpiry = (token: AccessTokenView): string =>
   token.revoked_at ?? token.expires_at ?? "never";
+
+async function readRevocationWarnings(client: Client, idOrName: string): Promise<string[]> {
+  // The revocation itself reports a refusal, and is the request that the audit trail should show.
+  const { actor, role } = await client.call("GET /v1/caller").catch(() => UNKNOWN_CALLER);
+  if (role !== "admin") return [];
+  const tokens = await client.call("GET /v1/tokens");
+  const token =
+    tokens.items.find(({ token_id }) => token_id === idOrName) ??
+    tokens.items.find(({ name, state }) => name === idOrName && state === "active");
+  return token === undefined ? [] : listRevocationWarnings(tokens, token, actor);
+}
 
 export function registerToken(program: Command, context: CliContext): void {
   const { io } = context;
@@ -89,7 +109,10 @@ export function registerToken(program: Command, context: CliContext): void {
     .argument("<token>", "its name or id, as `token list` shows it")
     .action(async (id: string, _flags: unknown, command: Command) =>
       context.withClient(command, async (client) => {
+        // Read before the revocation, which may end the caller's access.
+        const warnings = await readRevocationWarnings(client, id);
         await client.call("DELETE /v1/tokens/{id}", { params: { id } });
+        for (const warning of warnings) io.err(`warning: ${warning}\n`);
         io.out(`${id} is revoked\n`);
       }),
     );

@@ -1,7 +1,7 @@
 /** `cluster`: status, leaders, swarms, token(s), revoke, join, leave, remove, drain, undrain. */
 import type { Command } from "commander";
-import { AppError, isAppError } from "../../domain/core.ts";
-import type { ClusterView, SwarmView } from "../../domain/index.ts";
+import { AppError, isAppError, joinTokenState } from "../../domain/core.ts";
+import type { SwarmView } from "../../domain/index.ts";
 import { leadersText, lossesText, reachText, statusText, swarmsText } from "./cluster-text.ts";
 import { registerDrain } from "./drain.ts";
 import { registerLeave } from "./leave.ts";
@@ -161,7 +161,7 @@ function registerTokens(group: Command, context: CliContext): void {
         const now = io.clock.now();
         const rows = tokens.map((token) => [
           token.token_id,
-          tokenState(token, now),
+          joinTokenState(token, now),
           String(token.uses_left),
           token.expires_at,
         ]);
@@ -183,12 +183,6 @@ function registerTokens(group: Command, context: CliContext): void {
 function wholeNumber(option: string, text: string): number {
   if (/^\d{1,9}$/.test(text.trim())) return Number(text);
   throw new AppError("invalid_request", `${option} ${text} is not a whole number`);
-}
-
-function tokenState(token: ClusterView["tokens"][number], now: number): string {
-  if (token.revoked_at !== undefined) return "REVOKED";
-  if (Date.parse(token.expires_at) <= now) return "EXPIRED";
-  return token.uses_left < 1 ? "USED" : "GOOD";
 }
 
 function registerNodes(group: Command, context: CliContext): void {

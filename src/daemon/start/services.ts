@@ -312,6 +312,7 @@ export function createControl(
     nodeId,
     catalog,
     records,
+    nodes,
     cluster,
     formation,
     removals,

@@ -537,6 +537,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     records,
     projects,
     projectSuspensions,
+    hasTokenFile: config.api_token_file !== "",
     withName,
     withinLimit,
   });

@@ -73,6 +73,10 @@ export const accessTokenListSchema = z.object({
     .describe(
       "requests over TCP need a token, also for reading; true once the first token has been created",
     ),
+  has_token_file: z
+    .boolean()
+    .optional()
+    .describe("this node also accepts the tokens of api_token_file, which have the role admin"),
 });
 export type AccessTokenList = z.infer<typeof accessTokenListSchema>;
 

@@ -51,13 +51,20 @@ export interface Form {
   readonly obstacle?: string | undefined;
   /** A link to what removes the obstacle. */
   readonly wayOut?: Html;
+  /** The browser loads the response as a new page, because the action changes who the visitor is. */
+  readonly isNavigation?: boolean;
 }
 
 export type Outcome =
   /** `notice` tells what has happened, not what is so, because the state can change at once. */
   | { readonly notice: string; readonly path?: string }
   /** A result that can be shown only once, such as a token. */
-  | { readonly title: string; readonly body: Html };
+  | {
+      readonly title: string;
+      readonly body: Html;
+      /** A new token. The visitor is signed in with it if it has ended the access without tokens. */
+      readonly token?: string;
+    };
 
 export interface Action<Subject = unknown, Result = unknown> {
   readonly on: SubjectKind<Subject>;

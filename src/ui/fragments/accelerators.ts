@@ -22,7 +22,7 @@ function listNames(ids: readonly string[]): Html {
   return html`${join(links)}${ids.length > MAX_NAMES ? ` and ${ids.length - MAX_NAMES} more` : ""}`;
 }
 
-/** Nodes with equal diagnoses share a paragraph. Id: `emulation`. */
+/** Nodes with equal diagnoses share a paragraph. */
 export function emulationNotice(nodes: readonly NodeFact[]): Html {
   const groups = new Map<string, string[]>();
   for (const node of nodes.filter((node) => findAccelerator(node) === "emulation")) {

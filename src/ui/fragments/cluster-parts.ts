@@ -1,12 +1,7 @@
-/**
- * Live parts of the cluster page, with the ids `quorum`, `members`, `leaders`, `divergence`,
- * `swarms`, `sessions` and `messages`.
- */
+/** The parts of the cluster page. */
 import {
   differingOn,
   guestGroupTexts,
-  lossAdvice,
-  lossSummary,
   lostNames,
   memberState,
   type ClusterView,
@@ -16,19 +11,14 @@ import {
 import { isSpreading, messagesSentence, sessionStatus } from "../models/cluster.ts";
 import { count, formatDuration } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { sentenceCase, status, type Status } from "../frame/status.ts";
+import { status } from "../frame/status.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { actionLink } from "../actions/action.ts";
+import { CLUSTER_ACTIONS } from "../actions/cluster.ts";
+import { NODE_ACTIONS } from "../actions/nodes.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { sentence } from "../models/templates.ts";
-import {
-  commandBox,
-  confirmLink,
-  copyable,
-  emptyState,
-  facts,
-  prose,
-  statusMark,
-  timeAgo,
-} from "../frame/bits.ts";
+import { commandBox, copyable, emptyState, facts, statusMark, timeAgo } from "../frame/bits.ts";
 import { shareBars } from "./swarm-bars.ts";
 import { table } from "./tables.ts";
 import { andMore } from "./lists.ts";
@@ -38,7 +28,7 @@ const MAX_LEADERS = 50;
 const MAX_SWARMS = 10;
 const MAX_LOST_NAMES = 20;
 
-export const quorumCard = (view: ClusterView): Html =>
+export const quorumCard = (view: ClusterView, visitor: Visitor): Html =>
   html`<div id="quorum" class="card">
     ${facts([
       ["Quorum", statusMark(status(view.quorum.available ? "OK" : "NO_QUORUM"))],
@@ -56,40 +46,18 @@ export const quorumCard = (view: ClusterView): Html =>
       ],
       ["Cluster", view.cluster_id === "" ? undefined : copyable(view.cluster_id)],
       ["Guests", guestGroupTexts(view).map(sentence).join(" ") || undefined],
-      ["Problems", view.warnings.length === 0 ? undefined : warningList(view)],
-      ["Lost data", (view.losses ?? []).length === 0 ? undefined : lossList(view)],
+      ["Lost data", (view.losses ?? []).length === 0 ? undefined : lossList(view, visitor)],
       ["State here", html`<code title="${view.state_hash}">${view.state_hash.slice(0, 12)}</code>`],
     ])}
   </div>`;
 
-const warning = (code: string): Status => ({
-  word: sentenceCase(code),
-  shape: "failed",
-  tone: "bad",
-});
-
-const warningList = (view: ClusterView): Html =>
-  join(
-    view.warnings.map(
-      (other) =>
-        html`<p>
-          ${statusMark(warning(other.code))} ${other.node_id}: ${other.detail}.
-          ${prose(sentence(other.advice))}
-        </p>`,
-    ),
-  );
-
-const lossList = ({ losses = [] }: ClusterView): Html =>
+const lossList = (view: ClusterView, visitor: Visitor): Html =>
   html`${join(
-    losses.map(
-      (loss) =>
-        html`<p>
-          ${loss.at}: ${lossSummary(loss)}: ${lostNames(loss, MAX_LOST_NAMES).join(", ")}.
-          ${prose(sentence(lossAdvice(loss)))}
-        </p>`,
+    (view.losses ?? []).map(
+      (loss) => html`<p>With ${loss.node_id}: ${lostNames(loss, MAX_LOST_NAMES).join(", ")}.</p>`,
     ),
   )}
-  ${confirmLink("/ui/cluster/losses/acknowledge", "Acknowledge", "small")}`;
+  ${actionLink(CLUSTER_ACTIONS.acknowledge, view, visitor, { look: "small" })}`;
 
 const voter = (view: ClusterView, name: string): Html =>
   view.quorum.alive.includes(name) ? html`${name}` : html`<del>${name}</del>`;
@@ -100,9 +68,9 @@ const sync = (member: MemberView): Html => {
   return statusMark(status(member.in_sync ? "IN_SYNC" : "BEHIND"));
 };
 
-const memberRow = (member: MemberView, now: number): Html => {
+const memberRow = (view: ClusterView, member: MemberView, visitor: Visitor): Html => {
   const { node_id: id } = member;
-  const verb = member.drained ? "undrain" : "drain";
+  const { drain, undrain, remove } = NODE_ACTIONS;
   return html`<tr id="member-${id}">
     <td>${statusMark(status(memberState(member)))}</td>
     <th scope="row"><a class="row" href="/ui/nodes/${id}">${id}</a></th>
@@ -118,26 +86,15 @@ const memberRow = (member: MemberView, now: number): Html => {
     </td>
     <td>${sync(member)}</td>
     <td class="num">${member.lag_ms === undefined ? "–" : `${Math.round(member.lag_ms)} ms`}</td>
-    <td class="num">${timeAgo(member.liveness_since, now)}</td>
+    <td class="num">${timeAgo(member.liveness_since, visitor.now)}</td>
     <td>
       <div class="acts">
-        ${confirmLink(`/ui/nodes/${id}/${verb}`, member.drained ? "End drain" : "Drain", "small")}
-        ${
-          member.self
-            ? nothing
-            : confirmLink(`/ui/cluster/members/${id}/remove`, "Remove", "small danger")
-        }
+        ${actionLink(member.drained ? undrain : drain, { id, view }, visitor, { look: "small" })}
+        ${actionLink(remove, { id, view }, visitor, { look: "small danger" })}
       </div>
     </td>
   </tr>`;
 };
-
-/** Explains to an operator how to create a cluster. */
-export const howToCluster: Html = html`<p>
-    Make a join token here, and give it to <code>templatecenter cluster join</code> on another host.
-  </p>
-  <p><a class="btn primary" href="/ui/cluster/tokens/new">Make a join token</a></p>
-  ${commandBox(commandLines.makeToken(3_600, 1), "Or")}`;
 
 const MEMBER_HEADS = [
   "Status",
@@ -146,12 +103,11 @@ const MEMBER_HEADS = [
   "Replicas ready",
   "State",
   "Lag",
-
   "Since",
   "Action",
 ];
 
-export const memberTable = (view: ClusterView, now: number): Html =>
+export const memberTable = (view: ClusterView, visitor: Visitor): Html =>
   html`<div id="members">
     ${
       view.waiting_for !== undefined
@@ -159,13 +115,13 @@ export const memberTable = (view: ClusterView, now: number): Html =>
         : view.members.length === 0
           ? emptyState(
               "This node is not in a cluster",
-              "Everything works, but only on this host.",
-              howToCluster,
+              "Everything works, but only on this host. To make a cluster, make a join token here, and use it on another host.",
+              commandBox(commandLines.of("cluster", "token"), "Or"),
             )
           : table(
               "Members",
               MEMBER_HEADS,
-              view.members.map((member) => memberRow(member, now)),
+              view.members.map((member) => memberRow(view, member, visitor)),
             )
     }
   </div>`;
@@ -181,7 +137,7 @@ export const leaderTable = (view: ClusterView, names: Names, now: number): Html 
             ["Template", "Leader", "Epoch", "Since"],
             valid.slice(0, MAX_LEADERS).map(
               (leader) =>
-                html`<tr>
+                html`<tr id="leader-${leader.template_id}">
                   <th scope="row">
                     <a class="row" href="/ui/templates/${leader.template_id}"
                       >${names.template(leader.template_id)}</a

@@ -1,8 +1,7 @@
 import type { ClusterView } from "../../domain/index.ts";
 import { healthItems, type HealthItem } from "../models/cluster.ts";
-import { commandLines } from "../models/command-lines.ts";
 import { html, join, type Html } from "../frame/html.ts";
-import { commandBox, statusMark, tile, timeAgo } from "../frame/bits.ts";
+import { statusMark, tile, timeAgo } from "../frame/bits.ts";
 
 const itemTile = (item: HealthItem, now: number): Html =>
   tile(
@@ -14,10 +13,7 @@ const itemTile = (item: HealthItem, now: number): Html =>
       : html`${item.detail}, since ${timeAgo(item.since, now)}`,
   );
 
-/**
- * Summary of the cluster's health, with the id `cluster-health`. Outside of a cluster it explains
- * how to create one.
- */
+/** Summary of the cluster's health. Outside of a cluster it explains how to create one. */
 export const healthStrip = (view: ClusterView, now: number): Html =>
   view.clustered
     ? html`<div id="cluster-health" class="tiles">
@@ -28,7 +24,6 @@ export const healthStrip = (view: ClusterView, now: number): Html =>
           <b>This node is in no cluster yet</b>, and waits for ${view.waiting_for}.
         </div>`
       : html`<div id="cluster-health" class="card">
-          <b>This node is alone</b>, its own quorum. To make a cluster,
-          <a href="/ui/cluster/tokens/new">make a join token</a> and use it on another host.
-          ${commandBox(commandLines.makeToken(3_600, 1), "Or")}
+          <b>This node is alone</b>, its own quorum. The <a href="/ui/cluster">Cluster</a> page
+          shows how to add nodes.
         </div>`;

@@ -2,18 +2,9 @@ import { reportAccelerator, type NodeFact } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
-import { nodeSentence } from "../models/nodes.ts";
 import { sentence, storageText } from "../models/templates.ts";
 import { acceleratorCell } from "./accelerators.ts";
-import {
-  confirmLink,
-  copyable,
-  facts,
-  prose,
-  statusMark,
-  timeAgo,
-  unusualType,
-} from "../frame/bits.ts";
+import { copyable, facts, prose, statusMark, timeAgo, unusualType } from "../frame/bits.ts";
 
 const disk = (node: NodeFact): Html =>
   html`<meter
@@ -30,39 +21,26 @@ function accelerator(node: NodeFact): Html | string | undefined {
   return advice === undefined ? summary : html`<span>${summary}. ${prose(sentence(advice))}</span>`;
 }
 
-/** Id: `node-facts-NODE`. */
 export const nodeFacts = (node: NodeFact, now: number): Html =>
-  html`<div id="node-facts-${node.node_id}">
-    <div class="head">
-      <div>
-        <p class="crumb"><a href="/ui/nodes">Nodes</a></p>
-        <h1>${node.node_id} ${statusMark(nodeStatus(node))}</h1>
-        <p class="lead">${nodeSentence(node)}</p>
-      </div>
-      <div class="acts">
-        ${confirmLink(`/ui/nodes/${node.node_id}/${node.drained ? "undrain" : "drain"}`, node.drained ? "End drain" : "Drain")}
-      </div>
-    </div>
-    <div class="card">
-      ${facts([
-        ["Node", copyable(node.node_id)],
-        ["Address", node.address === "" ? node.node_ip : copyable(node.address)],
-        ["Driver", `${node.driver}${node.driver_detail === "" ? "" : ` · ${node.driver_detail}`}`],
-        ["Accelerator", accelerator(node)],
-        ["Disk", disk(node)],
-        ["Processors", String(node.cpu_count)],
-        ["Memory", formatSize(node.memory_bytes)],
-        ["Guest image", node.guest_image_version || "unknown"],
-        ["Agent", node.agent_version || "unknown"],
-        ["Guest kernel", node.kernel_version || "unknown"],
-        ["Daemon", node.version],
-        ["Instance type", unusualType(node.instance_type)],
-        ["Started", timeAgo(node.started_at, now)],
-      ])}
-    </div>
+  html`<div class="card" id="node-facts">
+    ${facts([
+      ["Node", copyable(node.node_id)],
+      ["Address", node.address === "" ? node.node_ip : copyable(node.address)],
+      ["Driver", `${node.driver}${node.driver_detail === "" ? "" : ` · ${node.driver_detail}`}`],
+      ["Accelerator", accelerator(node)],
+      ["Disk", disk(node)],
+      ["Processors", String(node.cpu_count)],
+      ["Memory", formatSize(node.memory_bytes)],
+      ["Guest image", node.guest_image_version || "unknown"],
+      ["Agent", node.agent_version || "unknown"],
+      ["Guest kernel", node.kernel_version || "unknown"],
+      ["Daemon", node.version],
+      ["Instance type", unusualType(node.instance_type)],
+      ["Started", timeAgo(node.started_at, now)],
+    ])}
   </div>`;
 
-/** One row of the list of nodes. Id: `node-card-NODE`. */
+/** One row of the list of nodes. */
 export const nodeCard = (node: NodeFact, now: number): Html =>
   html`<tr id="node-card-${node.node_id}">
     <td>${statusMark(nodeStatus(node))}</td>

@@ -37,7 +37,7 @@ function row(node: NodeFact, { items, unanswered }: NodeUseList): Html {
   const { node_id: id } = node;
   const use = items.find(({ node_id }) => node_id === id);
   const reason = unanswered.find(({ node_id }) => node_id === id)?.reason ?? "it is not a member";
-  return html`<tr>
+  return html`<tr id="use-${id}">
     <td>${statusMark(nodeStatus(node))}</td>
     <th scope="row"><a class="row" href="/ui/nodes/${id}">${id}</a></th>
     ${acceleratorCell(node)}

@@ -21,7 +21,7 @@ function failedText({ templates, jobs }: Overview): string {
   return `${failed.join(" and ")} failed`;
 }
 
-/** Four numbers of the overview, each with a link to its list. Id: `tiles`. */
+/** Four numbers of the overview, each with a link to its list. */
 export function tiles(overview: Overview): Html {
   const { attention, templates } = overview;
   const problems =
@@ -104,25 +104,31 @@ const passingList = ({ passing = [] }: Overview, now: number): Html =>
         </ul>
       </details>`;
 
-/** Problems that need an operator, with time, reason and next step. Id: `attention`. */
+/** Problems that need an operator, with time, reason and next step. */
+export const problemSection = (entries: readonly Attention[], now: number, more = nothing): Html =>
+  entries.length === 0
+    ? nothing
+    : html`<section id="attention" class="attention" aria-labelledby="attention-title">
+        <h2 id="attention-title">Needs you</h2>
+        <ul>
+          ${join(entries.map((entry) => problem(entry, now, "failed")))}
+        </ul>
+        ${more}
+      </section>`;
+
 export function attentionList(overview: Overview, now: number): Html {
+  const { attention } = overview;
   const settled = join([passingList(overview, now), settledList(overview, now)]);
-  if (overview.attention.length === 0) {
+  if (attention.length === 0) {
     return html`<div id="attention" class="calm">
       <p>${icon("ready")} Nothing needs your attention.</p>
       ${settled}
     </div>`;
   }
-  return html`<section id="attention" class="attention" aria-labelledby="attention-title">
-    <h2 id="attention-title">Needs you</h2>
-    <ul>
-      ${join(overview.attention.slice(0, MAX_PROBLEMS).map((entry) => problem(entry, now, "failed")))}
-    </ul>
-    ${andMore(overview.attention.length, MAX_PROBLEMS, "/ui/templates?status=FAILED")} ${settled}
-  </section>`;
+  const more = andMore(attention.length, MAX_PROBLEMS, "/ui/templates?status=FAILED");
+  return problemSection(attention.slice(0, MAX_PROBLEMS), now, join([more, settled]));
 }
 
-/** Id: `active-jobs`. */
 export const activeJobs = (jobs: readonly JobInfo[], getName: JobNameLookup, now: number): Html =>
   html`<section id="active-jobs">
     <h2>Running jobs</h2>
@@ -134,7 +140,6 @@ export const activeJobs = (jobs: readonly JobInfo[], getName: JobNameLookup, now
     ${andMore(jobs.length, MAX_JOBS, "/ui/jobs")}
   </section>`;
 
-/** Id: `recent-templates`. */
 export function recentTemplates(
   templates: readonly TemplateInfo[],
   findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,

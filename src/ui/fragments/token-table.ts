@@ -1,39 +1,40 @@
-import type { ClusterView } from "../../domain/index.ts";
-import { tokenState } from "../models/cluster.ts";
-import { html, nothing, type Html } from "../frame/html.ts";
-import { confirmLink, statusMark, timeAgo } from "../frame/bits.ts";
+import { type ClusterView, joinTokenState } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { CLUSTER_ACTIONS } from "../actions/cluster.ts";
+import { html, type Html } from "../frame/html.ts";
+import { statusMark, timeAgo } from "../frame/bits.ts";
+import { status } from "../frame/status.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { andMore } from "./lists.ts";
-import { table } from "./tables.ts";
+import { actionsHead, table } from "./tables.ts";
 
-const tokenRow = (token: ClusterView["tokens"][number], now: number): Html => {
-  const { state, left } = tokenState(token, now);
-  return html`<tr>
-    <td>${statusMark(state)}</td>
+const tokenRow = (
+  view: ClusterView,
+  token: ClusterView["tokens"][number],
+  visitor: Visitor,
+): Html =>
+  html`<tr id="token-${token.token_id}">
+    <td>${statusMark(status(joinTokenState(token, visitor.now)))}</td>
     <th scope="row"><code>${token.token_id}</code></th>
     <td class="num">${token.uses_left}</td>
-    <td class="num">${left}</td>
-    <td class="num">${timeAgo(token.created_at, now)}</td>
-    <td>
-      ${
-        state.word === "Good"
-          ? confirmLink(`/ui/cluster/tokens/${token.token_id}/revoke`, "Revoke", "danger")
-          : nothing
-      }
+    <td class="num">${timeAgo(token.revoked_at ?? token.expires_at, visitor.now)}</td>
+    <td class="num">${timeAgo(token.created_at, visitor.now)}</td>
+    <td class="act">
+      ${actionLink(CLUSTER_ACTIONS.revokeToken, { view, token }, visitor, { look: "danger small" })}
     </td>
   </tr>`;
-};
 
-/** Join tokens without their secrets, which can't be shown again. Id: `tokens`. */
-export const tokenTable = (view: ClusterView, now: number): Html =>
+/** Join tokens without their secrets, which can't be shown again. */
+export const tokenTable = (view: ClusterView, visitor: Visitor): Html =>
   html`<div id="tokens">
     ${
       view.tokens.length === 0
         ? html`<p class="dim">There are no join tokens, so no node can join.</p>`
         : table(
             "Join tokens",
-            ["Status", "Token", "Uses left", "Expires", "Made", "Action"],
-            view.tokens.slice(0, PAGE_ROWS).map((token) => tokenRow(token, now)),
+            ["Status", "Token", "Uses left", "Expires", "Made", actionsHead],
+            view.tokens.slice(0, PAGE_ROWS).map((token) => tokenRow(view, token, visitor)),
           )
     }
     ${andMore(view.tokens.length, PAGE_ROWS)}

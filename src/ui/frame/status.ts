@@ -28,6 +28,7 @@ const TONES: Readonly<Record<Shape, Tone>> = {
 const SHAPES: Readonly<Record<string, Shape>> = {
   READY: "ready",
   OK: "ready",
+  GOOD: "ready",
   ALIVE: "ready",
   IN_SYNC: "ready",
   WARMING: "building",
@@ -63,6 +64,9 @@ const SHAPES: Readonly<Record<string, Shape>> = {
   MISSING: "missing",
   ORPHANED: "missing",
   STOPPED: "missing",
+  REVOKED: "missing",
+  EXPIRED: "missing",
+  USED: "missing",
   DELETED: "missing",
 };
 

@@ -1,15 +1,14 @@
-/**
- * Texts about the cluster: its health, running distributions, and the effects of a removal. Pure,
- * like templates.ts.
- */
+/** Texts about the cluster: its health, running distributions, and the effects of a removal. */
+import { setImmediate } from "node:timers/promises";
 import {
   differingOn,
   type ClusterView,
-  type RemovalCost,
+  isReadyOnlyAt,
+  type Services,
   type SwarmView,
   type TemplateInfo,
 } from "../../domain/index.ts";
-import { count, formatSize, formatRate, parseTime, roughDuration } from "../frame/format.ts";
+import { count, formatSize, formatRate } from "../frame/format.ts";
 import { status, type Status } from "../frame/status.ts";
 import { templateName } from "./templates.ts";
 
@@ -20,6 +19,17 @@ export function clusterSentence(view: ClusterView): string {
   const alive = view.members.filter((member) => member.liveness === "alive").length;
   const quorum = view.quorum.available ? "changes are possible" : "changes are refused: no quorum";
   return `${alive} of ${count(view.members.length, "node")} alive, ${quorum}.`;
+}
+
+/** Returns why the cluster's record cannot be changed now. */
+export function findQuorumObstacle({
+  node_id,
+  waiting_for,
+  quorum,
+}: ClusterView): string | undefined {
+  if (waiting_for !== undefined)
+    return `${node_id} is in no cluster yet, and waits for ${waiting_for}`;
+  return quorum.available ? undefined : `there is no quorum: ${quorum.note}`;
 }
 
 /* ---- health ---------------------------------------------------------------------------------- */
@@ -186,20 +196,6 @@ export const findLeader = (view: ClusterView, template: TemplateInfo): LeaderVie
 
 /* ---- join tokens ----------------------------------------------------------------------------- */
 
-/** Reports whether the token is still valid, and for how long. */
-export function tokenState(
-  token: ClusterView["tokens"][number],
-  now: number,
-): { state: Status; left: string } {
-  if (token.revoked_at !== undefined) return { state: as("STOPPED", "Revoked"), left: "over" };
-  const ms = (parseTime(token.expires_at) ?? now) - now;
-  if (ms <= 0) return { state: as("STOPPED", "Expired"), left: "over" };
-  const left = `in ${roughDuration(ms)}`;
-  return token.uses_left === 0
-    ? { state: as("STOPPED", "Used up"), left }
-    : { state: as("OK", "Good"), left };
-}
-
 /** Warns if other hosts can't join, even with a token. Blank if they can. */
 export function reachWarning(view: ClusterView): string {
   const isLocal = (address: string) => /^\/ip4\/127\.|^\/ip6\/::1\//.test(address);
@@ -212,8 +208,23 @@ export function reachWarning(view: ClusterView): string {
 
 /* ---- removal --------------------------------------------------------------------------------- */
 
+/** Returns the templates that are ready only at a node. Views of all would take much memory. */
+export async function listReadyOnlyAt(services: Services, nodeId: string): Promise<TemplateInfo[]> {
+  const all: TemplateInfo[] = [];
+  for (let next_token: string | undefined; ; await setImmediate()) {
+    const page = services.templates.list({ limit: 100, kind: "template", next_token });
+    all.push(...page.items.filter((template) => isReadyOnlyAt(nodeId, template)));
+    next_token = page.next_token;
+    if (next_token === undefined) return all;
+  }
+}
+
 /** Lists the effects of removing that member. */
-export function removalEffects(nodeId: string, view: ClusterView, cost: RemovalCost): string[] {
+export function removalEffects(
+  nodeId: string,
+  view: ClusterView,
+  onlyReplicas: readonly TemplateInfo[],
+): string[] {
   const member = view.members.find((member) => member.node_id === nodeId);
   const effects = [
     member?.liveness === "alive"
@@ -221,14 +232,14 @@ export function removalEffects(nodeId: string, view: ClusterView, cost: RemovalC
       : "The node does not respond. When it returns, it is refused until it leaves and joins again.",
     "Other nodes take over its jobs.",
   ];
-  if (cost.onlyReplicas.length > 0) {
-    const names = nameSome(cost.onlyReplicas.map(templateName));
-    const many = count(cost.onlyReplicas.length, "template");
+  if (onlyReplicas.length > 0) {
+    const names = nameSome(onlyReplicas.map(templateName));
+    const many = count(onlyReplicas.length, "template");
     effects.push(
       `${many} not ready on any other node: ${names}. No sandbox can start from them until another replica exists.`,
     );
   }
-  effects.push(quorumAfter(cost.left));
+  effects.push(quorumAfter(view.members.length - 1));
   return effects;
 }
 

@@ -70,16 +70,6 @@ export const commandLines = {
   copyFrom: (id: string, path: string): string => line("sandbox", "cp", `${id}:${path}`, "."),
   copyTo: (id: string, path: string): string => line("sandbox", "cp", "FILE", `${id}:${path}`),
   cluster: (): string => line("cluster", "status"),
-  makeToken: (ttlSeconds: number, uses: number): string =>
-    line("cluster", "token", "--ttl", String(ttlSeconds), "--uses", String(uses)),
-  acknowledge: (): string => line("cluster", "acknowledge"),
-  revokeToken: (id: string): string => line("cluster", "revoke", id),
-  join: (token: string): string => line("cluster", "join", token),
-  daemonJoin: (token: string): string => line("daemon", "--join", token),
-  remove: (node: string, mayLose: boolean): string =>
-    line("cluster", "remove", node, ...(mayLose ? ["--accept-data-loss"] : [])),
-  drain: (node: string, drained: boolean): string =>
-    line("cluster", drained ? "drain" : "undrain", node),
   storage: (): string => line("storage"),
   usage: (): string => line("usage"),
   snapshots: (): string => line("snapshot", "list"),

@@ -46,15 +46,13 @@ function fields(page: PageContext, state: FormState): Html {
     foldedFields(`group-${at}`, title, group, values, problems),
   );
   // The script sends the form, so that a refusal also keeps what the daemon never sends back.
+  const byScript = html`hx-post="/ui${address}" hx-select="#confirm" hx-target="#confirm"
+  hx-swap="outerMorph ignoreTitle:true" hx-disable="#send"`;
   return html`<form
     id="action"
     method="post"
     action="/ui${address}"
-    hx-post="/ui${address}"
-    hx-select="#confirm"
-    hx-target="#confirm"
-    hx-swap="outerMorph ignoreTitle:true"
-    hx-disable="#send"
+    ${form.isNavigation === true ? nothing : byScript}
   >
     ${formFields(page)}${problemSummary(inputs, problems, refusal && describeAdvice(refusal))}
     ${form.details}

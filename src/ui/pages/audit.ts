@@ -1,10 +1,12 @@
 /** Page that searches the audit trails of all nodes. */
-import type { AuditEntry, AuditPage, AuditRequest } from "../../domain/index.ts";
-import { timeAgo } from "../frame/bits.ts";
+import { type AppError, type AuditEntry, type AuditPage, isAppError } from "../../domain/index.ts";
+import { missingNodes, pageHead, timeAgo } from "../frame/bits.ts";
 import { table } from "../fragments/tables.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { folded, paged } from "../fragments/lists.ts";
+import type { InputValues } from "../models/inputs.ts";
 import { pagingByToken } from "../models/paging.ts";
+import { sentence } from "../models/templates.ts";
 
 const text = (value: unknown): string => (typeof value === "string" ? value : "");
 
@@ -12,7 +14,7 @@ const row = (entry: AuditEntry, now: number): Html => {
   const { from, via, name, object, repeated } = entry.details ?? {};
   const details = `${text(name)} ${text(object)}`.trim();
   const times = typeof repeated === "number" ? ` (${repeated} more times)` : "";
-  return html`<tr>
+  return html`<tr id="audit-${entry.node_id}-${entry.sequence}">
     <td class="num">${timeAgo(entry.at, now)}</td>
     <td>
       <span class="name" title="${entry.actor}">${entry.actor}</span>
@@ -31,18 +33,19 @@ const row = (entry: AuditEntry, now: number): Html => {
   </tr>`;
 };
 
-const FIELDS = [
+export const AUDIT_FILTERS = [
   ["since", "Since", "2h, 7d or a date"],
   ["actor", "Who", "token:ci"],
   ["action", "Action", "DELETE"],
   ["subject", "What", "an id or name"],
+  ["result", "Result", "ok or an error code"],
   ["node", "Node", "a name"],
 ] as const;
 
-const searchForm = (request: AuditRequest): Html =>
+const searchForm = (request: InputValues): Html =>
   html`<form class="filter" role="search" method="get" action="/ui/audit">
     ${join(
-      FIELDS.map(
+      AUDIT_FILTERS.map(
         ([name, label, hint]) =>
           html`<div class="field">
             <label for="audit-${name}">${label}</label
@@ -60,38 +63,29 @@ const searchForm = (request: AuditRequest): Html =>
     <button type="submit" class="btn">Search</button>
   </form>`;
 
+const results = (page: AuditPage, path: string, now: number): Html =>
+  html`${missingNodes(page.unanswered)}
+  ${paged(
+    pagingByToken(page, path),
+    page.items.length === 0
+      ? html`<p class="dim">Nothing was found.</p>`
+      : table(
+          "Audit trail",
+          ["When", "Who", "Action", "What", "Result", "Node"],
+          page.items.map((entry) => row(entry, now)),
+        ),
+  )}`;
+
 export const auditPage = (
-  page: AuditPage,
-  request: AuditRequest,
+  page: AuditPage | AppError,
+  request: InputValues,
   path: string,
-  problem: string,
   now: number,
 ): Html =>
-  html`<div class="head">
-      <div>
-        <h1>Audit trail</h1>
-        <p class="lead">Changes, refused requests, sign-ins and sandbox access, on all nodes.</p>
-      </div>
-    </div>
-    ${folded(
-      searchForm(request),
-      FIELDS.some(([name]) => request[name] !== undefined),
-      "Filter",
-    )}
-    ${problem === "" ? nothing : html`<p class="err" role="alert">${problem}</p>`}
-    ${join(
-      page.unanswered.map(
-        ({ node_id, reason }) =>
-          html`<p class="attention">The rows of ${node_id} are missing: ${reason}.</p>`,
-      ),
-    )}
-    ${paged(
-      pagingByToken(page, path),
-      page.items.length === 0
-        ? html`<p class="dim">Nothing was found.</p>`
-        : table(
-            "Audit trail",
-            ["When", "Who", "Action", "What", "Result", "Node"],
-            page.items.map((entry) => row(entry, now)),
-          ),
-    )}`;
+  html`${pageHead({ title: "Audit trail", lead: "Changes, refused requests, sign-ins and sandbox access, on all nodes." })}
+  ${folded(
+    searchForm(request),
+    AUDIT_FILTERS.some(([name]) => request[name] !== undefined),
+    "Filter",
+  )}
+  ${isAppError(page) ? html`<p class="err" role="alert">${sentence(page.message)}</p>` : results(page, path, now)}`;

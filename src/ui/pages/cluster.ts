@@ -1,4 +1,14 @@
-import type { ClusterView, SwarmView } from "../../domain/index.ts";
+import {
+  type ClusterView,
+  type SwarmView,
+  clusterAttention,
+  warningAttention,
+} from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { CLUSTER_ACTIONS } from "../actions/cluster.ts";
+import { problemSection } from "../fragments/overview-parts.ts";
+import { pageHead } from "../frame/bits.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { clusterSentence } from "../models/cluster.ts";
 import {
   divergenceList,
@@ -10,44 +20,44 @@ import {
   swarmList,
 } from "../fragments/cluster-parts.ts";
 import { tokenTable } from "../fragments/token-table.ts";
-import { html, nothing, type Html } from "../frame/html.ts";
+import { html, type Html } from "../frame/html.ts";
 import type { Names } from "../models/names.ts";
 
 export const clusterPage = (
   view: ClusterView,
   swarms: readonly SwarmView[],
   names: Names,
-  now: number,
+  visitor: Visitor,
 ): Html =>
-  html`<div class="head">
-      <div>
-        <h1>Cluster</h1>
-        <p class="lead">${clusterSentence(view)}</p>
-      </div>
-      <div class="acts">
-        ${
-          view.clustered
-            ? html`<a class="btn" href="/ui/cluster/tokens/new">Make a join token</a>`
-            : nothing
-        }
-      </div>
-    </div>
-    ${view.clustered ? clusterSections(view, swarms, names, now) : memberTable(view, now)}`;
+  html`${pageHead({
+    title: "Cluster",
+    lead: clusterSentence(view),
+    actions: actionLink(CLUSTER_ACTIONS.createToken, view, visitor, {
+      look: view.clustered ? "" : "primary",
+    }),
+  })}
+  ${problemSection(
+    [...clusterAttention(view, visitor.now), ...warningAttention(view)].filter(
+      ({ isPassing }) => !isPassing,
+    ),
+    visitor.now,
+  )}
+  ${view.clustered ? clusterSections(view, swarms, names, visitor) : memberTable(view, visitor)}`;
 
 const clusterSections = (
   view: ClusterView,
   swarms: readonly SwarmView[],
   names: Names,
-  now: number,
+  visitor: Visitor,
 ): Html =>
-  html`${quorumCard(view)}
+  html`${quorumCard(view, visitor)}
     <section>
       <h2>Members</h2>
-      ${memberTable(view, now)}
+      ${memberTable(view, visitor)}
     </section>
     <section>
       <h2>Join tokens</h2>
-      ${tokenTable(view, now)}
+      ${tokenTable(view, visitor)}
     </section>
     <section>
       <h2>Distribution</h2>
@@ -57,11 +67,11 @@ const clusterSections = (
       <summary>Details of the protocol</summary>
       <section>
         <h2>Leaders</h2>
-        ${leaderTable(view, names, now)}
+        ${leaderTable(view, names, visitor.now)}
       </section>
       <section>
         <h2>Disagreement</h2>
-        ${divergenceList(view, now)}
+        ${divergenceList(view, visitor.now)}
       </section>
       <section>
         <h2>Sessions</h2>

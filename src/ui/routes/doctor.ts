@@ -14,7 +14,6 @@ export function registerDoctor(app: Hono<UiEnv>, ui: Ui): void {
       title: "Doctor",
       tone: findingStatus(findings[0] ?? { result: "ok" }).tone,
       section: "doctor",
-      path: "/ui/doctor",
       jsonUrl: "/v1/doctor",
       command: commandLines.of("doctor"),
       body: doctorPage(services.nodeId, findings),

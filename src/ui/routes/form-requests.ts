@@ -6,6 +6,7 @@ import { isSessionToken } from "../frame/session.ts";
 import type { InputValues } from "../models/inputs.ts";
 import { type FormState, actionForm } from "../pages/action-form.ts";
 import type { Ui, UiContext } from "./context.ts";
+import { keepAccess } from "./sign-in-cookie.ts";
 
 /** @throws AppError forbidden if the token does not belong to this session */
 export function assertToken(c: UiContext, sent: string | undefined): void {
@@ -86,6 +87,7 @@ export async function showOutcome(
   back: string,
 ): Promise<Response> {
   if ("body" in outcome) {
+    if (outcome.token !== undefined) keepAccess(ui, c, outcome.token);
     const body = html`<section class="card confirm long" id="confirm">
       <h1 id="confirm-title">${outcome.title}</h1>
       ${outcome.body}

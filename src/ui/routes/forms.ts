@@ -8,9 +8,8 @@ import type { PageView } from "../frame/layout.ts";
 import { toProblems, toRequest, type InputProblems, type InputValues } from "../models/inputs.ts";
 import { allInputs, formPage, type FormPage } from "../pages/form.ts";
 import { callContext, readForm } from "./actions.ts";
-import { submissionKey } from "./cluster.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { createSubmissions } from "./submissions.ts";
+import { submissionKey, createSubmissions } from "./submissions.ts";
 
 /** Few, because a result may be a page with a secret. */
 const RESULTS_KEPT = 32;

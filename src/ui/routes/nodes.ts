@@ -1,7 +1,6 @@
 /** Pages about the nodes and their cluster. */
 import type { Hono } from "hono";
 import { pagePath } from "./addresses.ts";
-import { isOfProject } from "../frame/access.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { takeListPage } from "../models/paging.ts";
 import type { Ui, UiEnv } from "./context.ts";
@@ -25,7 +24,6 @@ export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
       title: "Nodes",
       tone: "idle",
       section: "nodes",
-      path: list.path,
       jsonUrl: "/v1/nodes",
       command: commandLines.nodes(),
       body: nodesPage(nodes, list, clock.now()),
@@ -35,20 +33,22 @@ export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
     const node = services.nodes.get(c.req.param("id"));
     const name = node.node_id === services.nodeId ? "self" : node.node_id;
     const list = await loadSandboxList(ui, c, node.node_id);
-    const isOperator = !isOfProject(c.get("access"));
+    const visitor = c.get("visitor");
+    const cluster =
+      visitor.caller.project === undefined
+        ? {
+            contents: node.drained ? await services.cluster.contents(node.node_id) : undefined,
+            view: services.cluster.view(),
+          }
+        : undefined;
     return ui.show(c, {
       title: `${nodeStatus(node).word}: node ${node.node_id}`,
       tone: nodeStatus(node).tone,
       section: "nodes",
-      path: list.path,
       jsonUrl: `/v1/nodes/${name}`,
       command: commandLines.sandboxes(node.node_id),
       extras: ["graphScript"],
-      body: nodePage(node, list, {
-        isOperator,
-        drain:
-          isOperator && node.drained ? await services.cluster.contents(node.node_id) : undefined,
-      }),
+      body: nodePage(node, list, visitor, cluster),
     });
   });
   app.get("/cluster", async (c) => {
@@ -59,10 +59,9 @@ export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
       title: view.quorum.available ? "Cluster" : "No quorum: cluster",
       tone: view.quorum.available ? (isWell ? "idle" : "warn") : "bad",
       section: "cluster",
-      path: "/ui/cluster",
       jsonUrl: "/v1/cluster",
       command: commandLines.cluster(),
-      body: clusterPage(view, services.artifacts.swarms(), createNames(services), clock.now()),
+      body: clusterPage(view, services.artifacts.swarms(), createNames(services), c.get("visitor")),
     });
   });
 }

@@ -30,7 +30,6 @@ export async function showOverview(ui: Ui, c: UiContext): Promise<Response> {
     title: waiting === 0 ? "Overview" : `(${waiting}) Overview`,
     tone: waiting > 0 ? "bad" : state.active_jobs.length > 0 ? "busy" : "ok",
     section: "overview",
-    path: "/ui/",
     jsonUrl: "/v1/nodes/self",
     command: commandLines.nodes(),
     refresh: state.active_jobs.length > 0,

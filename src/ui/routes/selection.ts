@@ -10,10 +10,9 @@ import { moveBody, targetField } from "../pages/move.ts";
 import { nameOfTemplate } from "../models/lookups.ts";
 import { callContext, readForm, showConfirmation, withNotice, type FormBody } from "./actions.ts";
 import { findListQuery, withListQuery } from "./addresses.ts";
-import { submissionKey } from "./cluster.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { callApi, fetchLastKnownSandbox } from "./sandbox-calls.ts";
-import { createSubmissions } from "./submissions.ts";
+import { submissionKey, createSubmissions } from "./submissions.ts";
 import { inputFields } from "../fragments/inputs.ts";
 
 type Action = (typeof SELECTION_ACTIONS)[number];

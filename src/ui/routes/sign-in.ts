@@ -3,9 +3,7 @@
  * random secret in a cookie that scripts can't read and other sites can't make it send.
  */
 import type { Hono } from "hono";
-import { deleteCookie, getCookie, setCookie } from "hono/cookie";
-import { parse } from "hono/utils/cookie";
-import { AppError, LIMITS, isAppError, reaches, type Caller } from "../../domain/index.ts";
+import { AppError, isAppError, reaches } from "../../domain/index.ts";
 import type { SignIns } from "../../domain/index.ts";
 import { readNext, signInUrl, type Access } from "../frame/access.ts";
 import { actionRole, readingRole } from "./action-roles.ts";
@@ -13,24 +11,7 @@ import { pagePath } from "./addresses.ts";
 import { readForm } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { signInPage } from "../pages/sign-in.ts";
-import { cookieName } from "../frame/session.ts";
-
-const signInCookieName = (nodeId: string): string => `${cookieName(nodeId)}-signin`;
-const ATTRIBUTES = { path: "/ui", httpOnly: true, sameSite: "Strict" } as const;
-const isSecure = (c: UiContext): boolean =>
-  new URL(c.req.url).protocol === "https:" || c.req.header("x-forwarded-proto") === "https";
-
-const readSecret = (c: UiContext, nodeId: string): string => {
-  const value = getCookie(c, signInCookieName(nodeId)) ?? "";
-  return /^[0-9a-f]{64}$/.test(value) ? value : "";
-};
-
-/** Finds who is signed in with that Cookie header, before the request has a context. */
-export function findVisitor(cookies: string, nodeId: string, signIns: SignIns): Caller | undefined {
-  const name = signInCookieName(nodeId);
-  const secret = parse(cookies, name)[name];
-  return secret === undefined ? undefined : signIns.findCaller(secret);
-}
+import { readSecret, signIn, signOut } from "./sign-in-cookie.ts";
 
 /**
  * Identifies the visitor by the page's cookie, or as the listener has done (unix socket, bearer
@@ -90,7 +71,6 @@ export function turnAway(c: UiContext, access: Access): Response | undefined {
 }
 
 export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
-  const { signIns, services } = ui;
   const show = (c: UiContext, next: string, error?: AppError) =>
     ui.show(
       c,
@@ -114,13 +94,7 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
     const form = await readForm(c);
     const next = readNext(form["next"]);
     try {
-      const { secret, name } = signIns.signIn(form["api_token"] ?? "", c.get("from") ?? "");
-      setCookie(c, signInCookieName(services.nodeId), secret, {
-        ...ATTRIBUTES,
-        secure: isSecure(c),
-        maxAge: LIMITS.pageSessionMs / 1_000,
-      });
-      c.set("actor", `token:${name}`);
+      c.set("actor", `token:${signIn(ui, c, form["api_token"] ?? "").name}`);
       return c.redirect(next, 303);
     } catch (error) {
       if (
@@ -136,8 +110,7 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.post("/sign-out", async (c) => {
     await readForm(c);
-    signIns.signOut(readSecret(c, services.nodeId));
-    deleteCookie(c, signInCookieName(services.nodeId), { path: "/ui", secure: isSecure(c) });
+    signOut(ui, c);
     return c.redirect("/ui/sign-in", 303);
   });
 }

@@ -9,6 +9,8 @@ import {
   selectIf,
   AppError,
   LIMITS,
+  NO_ADMIN_WARNING,
+  hasAdminToken,
   accessTokenState,
   accessTokenView,
   errorText,
@@ -34,6 +36,7 @@ const NOTE_PAUSE_MS = 60_000;
 const FIRST_NOTE =
   "this is the first token: from now on requests over TCP need one at every node, also those that " +
   "only read. The unix socket needs none. `templatecenter token reset` deletes all tokens and ends this";
+const FIRST_NOTE_WITHOUT_ADMIN = `${FIRST_NOTE}. Warning: ${NO_ADMIN_WARNING}`;
 
 export interface AccessTokens extends AccessTokenService {
   /** Reads whether tokens are required, before the first request. */
@@ -54,6 +57,8 @@ export interface AccessTokenDeps extends NodeDeps<
   "clock" | "random" | "log" | "catalog" | "records" | "projectSuspensions"
 > {
   readonly projects: Pick<Projects, "read">;
+  /** True if the node has `api_token_file`. */
+  readonly hasTokenFile: boolean;
   readonly withName: WithName;
   readonly withinLimit: WithinLimit;
 }
@@ -157,6 +162,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
         .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))
         .map((token) => accessTokenView(token, clock.now())),
       required: isRequired,
+      has_token_file: deps.hasTokenFile,
     }),
     async create(request, context) {
       const token_id = hex(random.bytes(6));
@@ -188,7 +194,9 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       await (request.name === undefined ? write() : deps.withName("access token", name, write));
       await dropOld();
       const view = accessTokenView(token, clock.now());
-      return { ...view, token: secret, ...(isFirst ? { note: FIRST_NOTE } : {}) };
+      if (!isFirst) return { ...view, token: secret };
+      const hasAdmin = hasAdminToken({ items: [view], has_token_file: deps.hasTokenFile });
+      return { ...view, token: secret, note: hasAdmin ? FIRST_NOTE : FIRST_NOTE_WITHOUT_ADMIN };
     },
     async revoke(idOrName, context) {
       const { token_id } = findNamed(idOrName);

@@ -6,7 +6,9 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
+  assertCanEvacuate,
   assertNoOnlyCopies,
+  assertNotSelf,
   assertRemovable,
   hasContents,
   isAppError,
@@ -38,7 +40,7 @@ import type { NodeLosses } from "./node-losses.ts";
 import { hasOwnRecords, listOwnRecords } from "./own-records.ts";
 
 export interface ClusterServiceDeps extends NodeDeps<
-  "nodeId" | "clock" | "random" | "log" | "catalog" | "records"
+  "nodeId" | "clock" | "random" | "log" | "catalog" | "records" | "nodes"
 > {
   readonly clusterFile: ClusterFileStore;
   readonly nodeLosses: Pick<NodeLosses, "listOnlyCopies">;
@@ -370,9 +372,7 @@ export function createClusterService(
     leave: (options, context) => withLock(() => leave(options, context)),
     async removeNode(wanted, { accept_data_loss }) {
       assertClustered();
-      if (wanted === nodeId) {
-        throw new AppError("invalid_request", `${nodeId} is this node: let it leave instead`);
-      }
+      assertNotSelf(wanted, nodeId);
       if (accept_data_loss !== true && cluster.members.has(wanted)) {
         const copies = await deps.nodeLosses.listOnlyCopies(wanted);
         assertRemovable(await deps.contents(wanted), copies);
@@ -381,8 +381,17 @@ export function createClusterService(
     },
     drainNode,
     async evacuateNode(wanted) {
+      assertClustered();
+      assertCanEvacuate(deps.nodes.get(wanted));
+      const wasDrained = cluster.members.isDrained(wanted);
       await drainNode(wanted, true);
-      await deps.evacuate(wanted);
+      try {
+        await deps.evacuate(wanted);
+      } catch (error) {
+        // A refused request changes nothing. The node may have died too recently to be known as dead.
+        if (!wasDrained) await cluster.admission.setDrained(wanted, false);
+        throw error;
+      }
     },
   };
 }

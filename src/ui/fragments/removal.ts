@@ -36,12 +36,6 @@ function contentsList(nodeId: string, contents: Contents): Html {
     </ul>`;
 }
 
-/** Lists data that is lost with the node. The visitor must agree before the form can be sent. */
-export const lossFields = (nodeId: string, copies: readonly Loss[], contents: Contents): Html =>
-  copies.length === 0 && !hasContents(contents)
-    ? nothing
-    : html`${contentsList(nodeId, contents)}${copyList(nodeId, copies)}
-        <div class="pick">
-          <input type="checkbox" name="accept_data_loss" id="accept-loss" value="on" required />
-          <label for="accept-loss">The cluster may lose them</label>
-        </div>`;
+/** Lists data that is lost with the node. */
+export const lossList = (nodeId: string, copies: readonly Loss[], contents: Contents): Html =>
+  join([contentsList(nodeId, contents), copyList(nodeId, copies)]);
