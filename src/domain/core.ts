@@ -76,6 +76,7 @@ export * from "./guest/commands/docker-health.ts";
 export * from "./guest/commands/signal-names.ts";
 export * from "./sandbox/container.ts";
 export * from "./sandbox/container-volumes.ts";
+export * from "./sandbox/missing-volumes.ts";
 export * from "./sandbox/main-state.ts";
 export * from "./access/owner-labels.ts";
 export * from "./sandbox/memory-wait.ts";

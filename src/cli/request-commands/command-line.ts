@@ -1,8 +1,9 @@
 /** The command line that sends a request to the API, which the page shows as "Same as". */
 import { isDeepStrictEqual } from "node:util";
 import { Command } from "commander";
+import { absoluteReference } from "../../client/sandboxes/image-source.ts";
 import { shellWord, withoutUndefined } from "../../domain/core.ts";
-import type { ApiRequest, ToCommandLine } from "../../domain/index.ts";
+import type { ApiRequest, DetachedRun, ToCommandLine } from "../../domain/index.ts";
 import { commandPath, findCommand } from "../kit/command-tree.ts";
 import type { CliContext } from "../kit/context.ts";
 import { registerCommands } from "../program/commands.ts";
@@ -68,12 +69,29 @@ function readFields({ query = {}, body = {} }: ApiRequest): Fields | undefined {
   return isPlain && Object.keys(withoutUndefined(body)).length === 0 ? parameters : undefined;
 }
 
+/** The options come first, because all that follows the image belongs to the sandbox's command. */
+function spellRun({ command, isImage }: DetachedRun, { template_id, ...fields }: Fields) {
+  const source = typeof template_id === "string" ? template_id : refuse();
+  if (source.startsWith("-") || absoluteReference(source) !== source) refuse();
+  const forImage = isImage ? [...(command.length === 0 ? ["-i"] : []), "-P"] : [];
+  return [
+    "run",
+    "-d",
+    ...forImage,
+    ...spellOptions(defineCommand(["run"]), fields),
+    source,
+    ...command,
+  ];
+}
+
 export const toCommandLine: ToCommandLine = (request) => {
   const fields = readFields(request);
   if (fields === undefined) return undefined;
   for (const choice of listRouteCommands(request.route)) {
     try {
-      const words = spellCommand(choice, request.params, fields);
+      const words = request.run
+        ? spellRun(request.run, fields)
+        : spellCommand(choice, request.params, fields);
       return ["templatecenter", ...words.map(shellWord)].join(" ");
     } catch (error) {
       if (!(error instanceof NoSpelling)) throw error;

@@ -1,7 +1,7 @@
 /** `--volume`, and docker's long form `--mount`. */
 import { InvalidArgumentError } from "commander";
 import { type Mount, toMount } from "../../client/sandboxes/mounts.ts";
-import { errorText } from "../../domain/core.ts";
+import { errorText, splitVolumeText } from "../../domain/core.ts";
 import { splitPair } from "../kit/pair-files.ts";
 
 const KEYS = new Map(
@@ -36,11 +36,11 @@ function parseFields(text: string): Partial<Record<string, string>> {
 
 /** Reads `SOURCE:/FOLDER` or `SOURCE:/FOLDER:MODES`, one for each use of the option. */
 export function volumeFlag(text: string, before: readonly Mount[] = []): Mount[] {
-  const [, source, path, modes] = /^([./].*|[^:~][^:]*):(\/[^:]*)(?::([\w,]+))?$/s.exec(text) ?? [];
+  const parts = splitVolumeText(text);
   const usage = "must be NAME:/FOLDER[:ro,share,nocopy] or ./SOURCE:/FOLDER[:ro]";
-  if (source === undefined || path === undefined) throw new InvalidArgumentError(`${usage}.`);
+  if (parts === undefined) throw new InvalidArgumentError(`${usage}.`);
   try {
-    return [...before, toMount(source, path, modes)];
+    return [...before, toMount(parts.source, parts.path, parts.modes)];
   } catch (error) {
     throw new InvalidArgumentError(`${usage}: ${errorText(error)}.`);
   }

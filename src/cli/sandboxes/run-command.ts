@@ -7,6 +7,7 @@ import {
   hasRestartPolicy,
   toContainerRequest,
   toExitCode,
+  SHELL_COMMAND,
 } from "../../domain/core.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
 import type { LinkDeps } from "../../client/folders/folder-link.ts";
@@ -25,10 +26,8 @@ import { publishInBackground } from "./sandbox-publish.ts";
 import type { ImageFlags } from "../../client/sandboxes/run-target.ts";
 import { findRunTarget, type RunTarget } from "../../client/sandboxes/run-target.ts";
 import { runBatch } from "./sandbox-batch.ts";
-import { createMissingVolumes } from "../../client/sandboxes/creation.ts";
+import { prepareVolumes } from "../../client/sandboxes/creation.ts";
 import type { StartRequest } from "../../client/sandboxes/creation.ts";
-
-const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
 
 export interface Run {
   readonly request: StartRequest;
@@ -182,7 +181,7 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   const { main, ...fields } = toContainerRequest(target, {
     entrypoint: flags.entrypoint === undefined ? undefined : [flags.entrypoint],
     args: run.argv,
-    defaultCommand: flags.interactive === true || flags.tty === true ? SHELL : undefined,
+    defaultCommand: flags.interactive === true || flags.tty === true ? SHELL_COMMAND : undefined,
     process: toProcessFields(io, flags),
     publishesAll: flags.publishAll,
     cpus,
@@ -211,7 +210,7 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
       "--count starts sandboxes of a template, without a command",
     );
   }
-  if (takesImages) await createMissingVolumes(client, request);
+  if (takesImages) await prepareVolumes(client, request);
   const signals = catchSignals(io);
   const ended = new AbortController();
   try {

@@ -1,7 +1,7 @@
 /** Starts a sandbox and its command, by the steps of `templatecenter run -d`. */
 import { AppError, errorText, toContainerRequest } from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
-import { createMissingVolumes } from "../sandboxes/creation.ts";
+import { prepareVolumes } from "../sandboxes/creation.ts";
 import { deleteSandbox } from "../sandboxes/lifecycle.ts";
 import { runProcess } from "../sandboxes/process-stream.ts";
 import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
@@ -52,7 +52,7 @@ export async function runSandbox(
     throw new AppError("invalid_request", "user and working_dir need a command: give them to exec");
   // A guest with a read-only root must know the command's folder at its start.
   const body = { ...request, ...fields, main: request.guest && main };
-  await createMissingVolumes(client, body);
+  await prepareVolumes(client, body);
   // Without the response, nobody would know the id of the sandbox that an abort must delete.
   const { sandbox_id: sandboxId } = await client.call("POST /v1/sandboxes", { body, silenceMs: 0 });
   try {

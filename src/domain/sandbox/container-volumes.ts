@@ -33,6 +33,12 @@ export function parseVolumeModes(
   };
 }
 
+/** Splits `SOURCE:/FOLDER` or `SOURCE:/FOLDER:MODES`. Undefined for any other text. */
+export function splitVolumeText(text: string) {
+  const [, source, path, modes] = /^([./].*|[^:~][^:]*):(\/[^:]*)(?::([\w,]+))?$/s.exec(text) ?? [];
+  return source === undefined || path === undefined ? undefined : { source, path, modes };
+}
+
 /** @throws AppError invalid_request if only some of the volumes are shared */
 export function toVolumeFields(
   volumes: readonly ContainerVolume[],

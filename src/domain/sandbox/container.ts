@@ -38,6 +38,9 @@ export interface ContainerOptions extends Pick<RunSandboxRequest, "cpus" | "memo
   };
 }
 
+/** For an interactive run without any other command. */
+export const SHELL_COMMAND = ["sh", "-c", "command -v bash >/dev/null && exec bash; exec sh"];
+
 /** The guest's kernel provides these folders. Images with systemd declare /sys/fs/cgroup. */
 const KERNEL_FOLDER = /^\/(proc|sys|dev)(\/|$)/;
 

@@ -3,6 +3,14 @@
 /** Method and path as in openapi.json, such as `POST /v1/sandboxes/{id}/pause`. */
 export type ApiRoute = `${"GET" | "POST" | "PUT" | "DELETE"} /v1/${string}`;
 
+/** What `run --detach` adds to the start of a sandbox, with further requests. */
+export interface DetachedRun {
+  /** Empty for the command of the image or template. */
+  readonly command: readonly string[];
+  /** `template_id` names an image, whose ports are published. */
+  readonly isImage: boolean;
+}
+
 export interface ApiRequest {
   readonly route: ApiRoute;
   /** Replace the braces of the route's path. */
@@ -10,6 +18,8 @@ export interface ApiRequest {
   /** A list repeats its parameter. */
   readonly query?: Readonly<Record<string, string | readonly string[] | undefined>>;
   readonly body?: Readonly<Record<string, unknown>>;
+  /** Only for `POST /v1/sandboxes`. */
+  readonly run?: DetachedRun;
 }
 
 /** Returns the command that sends the request, or undefined if no command sends exactly that. */

@@ -4,12 +4,16 @@ import type { Action } from "./action.ts";
 import { CLUSTER_ACTIONS } from "./cluster.ts";
 import { NODE_ACTIONS } from "./nodes.ts";
 import { FILE_ACTIONS } from "./files.ts";
+import { RUN_ACTIONS } from "./run.ts";
+import { SANDBOX_ACTIONS } from "./sandboxes.ts";
 import { SECRET_ACTIONS } from "./secrets.ts";
 
 const AREAS: readonly Readonly<Record<string, Action>>[] = [
   TOKEN_ACTIONS,
   CLUSTER_ACTIONS,
   NODE_ACTIONS,
+  RUN_ACTIONS,
+  SANDBOX_ACTIONS,
   SECRET_ACTIONS,
   FILE_ACTIONS,
 ];

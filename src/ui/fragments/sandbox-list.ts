@@ -6,7 +6,7 @@ import { type ComposeMember, readCompose } from "../models/labels.ts";
 import { pagingByToken } from "../models/paging.ts";
 import type { Sorting } from "../models/sorting.ts";
 import { type RowContext, SANDBOX_HEADS, sandboxRow } from "./sandbox-row.ts";
-import { selectionBar } from "./selection-bar.ts";
+import { selectionBar } from "./selection-actions.ts";
 import { table } from "./tables.ts";
 
 export const silentNodes = ({ unanswered = [] }: SandboxPage): Html =>
@@ -62,7 +62,7 @@ function sandboxTable(rows: SandboxRows): Html {
 }
 
 export const sandboxRows = (rows: SandboxRows): Html =>
-  html`<div class="boxes">${selectionBar("sandboxes")}${sandboxTable(rows)}</div>`;
+  html`<div class="boxes">${selectionBar("sandboxes", rows.visitor)}${sandboxTable(rows)}</div>`;
 
 /** The overview's part. */
 export function newestSandboxes(page: SandboxPage, rows: RowContext): Html {

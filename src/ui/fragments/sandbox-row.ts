@@ -1,5 +1,8 @@
 /** One sandbox in a list. */
-import type { NodeFact, SandboxInfo, SandboxStats } from "../../domain/index.ts";
+import { type SandboxInfo, type SandboxStats, mayWorkIn } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { SANDBOX_ACTIONS } from "../actions/sandboxes.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import type { IconName } from "../frame/icons.ts";
 import { readCompose } from "../models/labels.ts";
@@ -16,7 +19,7 @@ import {
   sandboxPath,
   type Visit,
 } from "../models/sandboxes.ts";
-import { confirmLink, statusMark, timeAgo } from "../frame/bits.ts";
+import { statusMark, timeAgo } from "../frame/bits.ts";
 import {
   type Notes,
   failureNote,
@@ -36,10 +39,7 @@ export interface RowContext {
   /** Measurements by id; empty at first. */
   readonly use: ReadonlyMap<string, SandboxStats>;
   readonly visit: Visit;
-  /** Whether the visitor may open the sandbox's terminal and log, at least after a sign-in. */
-  readonly mayEnter: (box: SandboxInfo) => boolean;
-  readonly nodes: readonly NodeFact[];
-  readonly now: number;
+  readonly visitor: Visitor;
 }
 
 export const SANDBOX_HEADS = [
@@ -63,7 +63,7 @@ export const timeLeft = (box: SandboxInfo, now: number): Html =>
     : html`${endVerb(box)}
         <span data-until="${box.end_at}" title="${box.end_at}">${endsIn(box, now)}</span>`;
 
-function listNotes(box: SandboxInfo, { names, now }: RowContext): Notes {
+function listNotes(box: SandboxInfo, { names, visitor: { now } }: RowContext): Notes {
   const { end, note, warning, forked_from: origin } = box;
   const failure = findFailure(box);
   const service = readCompose(box)?.service;
@@ -101,41 +101,42 @@ function useCell(text: string): Html {
   return html`<td class="sub" title="${text}">${used}${rest}</td>`;
 }
 
-/** The action that ends or continues the sandbox without a loss, by its status. */
-const SWITCHES: Partial<Record<SandboxInfo["status"], readonly [string, string, IconName]>> = {
-  RUNNING: ["pause", "Pause", "pause"],
-  PAUSED: ["resume", "Resume", "play"],
-  STOPPED: ["start", "Start", "play"],
-};
+const { pause, resume, start, recover, remove } = SANDBOX_ACTIONS;
 
-function switchLink(box: SandboxInfo, nodes: readonly NodeFact[]): Html {
-  const link = (action: string, text: string, name: IconName) =>
-    confirmLink(sandboxPath(box.sandbox_id, `/${action}`), iconLabel(name, text), "small");
-  if (box.unreachable === true)
-    return box.checkpoint === undefined ? nothing : link("recover", "Recover", "play");
-  const found = SWITCHES[box.status];
-  return found && findObstacle(found[0], box, nodes) === undefined ? link(...found) : nothing;
-}
+/** Of the first four actions, a sandbox's state allows one. */
+const ROW_ACTIONS = [
+  [pause, "pause"],
+  [resume, "play"],
+  [start, "play"],
+  [recover, "play"],
+  [remove, "delete"],
+] as const;
 
-function actions(box: SandboxInfo, { nodes, mayEnter }: RowContext): Html {
+function actions(box: SandboxInfo, { visitor }: RowContext): Html {
   const path = sandboxPath(box.sandbox_id);
   const tab = (id: string, name: IconName, text: string) =>
     html`<a class="btn small" href="${path}#${id}">${iconLabel(name, text)}</a>`;
-  const isOpen = mayEnter(box) && box.unreachable !== true;
-  const hasTerminal = isOpen && findObstacle("shell", box, nodes) === undefined;
+  const isOpen =
+    visitor.may("GET /v1/sandboxes/{id}/log") &&
+    mayWorkIn(visitor.caller, box) &&
+    box.unreachable !== true;
+  const hasTerminal =
+    isOpen && findObstacle("shell", box, visitor.services.nodes.list()) === undefined;
   return join([
     hasTerminal ? tab("shell", "terminal", "Terminal") : nothing,
     isOpen ? tab("output", "log", "Log") : nothing,
-    switchLink(box, nodes),
-    box.status === "DELETED"
-      ? nothing
-      : confirmLink(`${path}/delete`, iconLabel("delete", "Delete"), "danger small"),
+    ...ROW_ACTIONS.map(([action, icon]) =>
+      actionLink<SandboxInfo>(action, box, visitor, {
+        text: iconLabel(icon, action.label),
+        look: action === remove ? "danger small" : "small",
+      }),
+    ),
   ]);
 }
 
-/** Id: `sandbox-SANDBOX`. @param isInGroup it stands below the heading of its compose project */
+/** @param isInGroup it stands below the heading of its compose project */
 export function sandboxRow(box: SandboxInfo, context: RowContext, isInGroup = false): Html {
-  const { names, use, visit, now } = context;
+  const { names, use, visit, visitor } = context;
   const { sandbox_id: id, template_id, node_id } = box;
   const used = use.get(id);
   const selectionId = box.status === "DELETED" ? undefined : id;
@@ -148,7 +149,7 @@ export function sandboxRow(box: SandboxInfo, context: RowContext, isInGroup = fa
     portCell(box, visit),
     useCell(used === undefined ? "" : cpuText(used)),
     useCell(used === undefined ? "" : memoryText(used)),
-    html`<td>${timeAgo(box.created_at, now)}</td>`,
+    html`<td>${timeAgo(box.created_at, visitor.now)}</td>`,
     html`<td class="act">${actions(box, context)}</td>`,
   ];
   return html`<tr id="sandbox-${id}" ${isInGroup ? html`class="member"` : nothing}>

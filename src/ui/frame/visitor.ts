@@ -1,5 +1,5 @@
 /** Who looks at a page, and what that visitor can see and do. */
-import type { ApiRequest, ApiRoute, Caller, Services } from "../../domain/index.ts";
+import type { ApiRequest, ApiRoute, Caller, Clock, Services } from "../../domain/index.ts";
 
 export interface CallOptions {
   /** Sent instead of the request's JSON body. */
@@ -13,6 +13,8 @@ export interface Visitor {
   /** Limited to what the visitor may see. Only for reading: changes go through the API. */
   readonly services: Services;
   readonly now: number;
+  /** For an action that waits. Pages use `now`. */
+  readonly clock: Clock;
   /** The page is open already, and is rendered again for its stream. */
   readonly isUpdate: boolean;
   /** Reports whether the visitor has the role that the API's route needs. */

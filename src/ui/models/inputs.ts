@@ -14,6 +14,8 @@ import {
   formatProblems,
   replaceMentions,
   toFieldProblem,
+  parseVolumeModes,
+  splitVolumeText,
 } from "../../domain/index.ts";
 import type { FieldProblem, HttpRule } from "../../domain/index.ts";
 import { splitCommand } from "./command-words.ts";
@@ -102,15 +104,25 @@ export const FORMATS = {
     },
     expected: "must be NAME=value on each line",
   },
-  mounts: {
-    read: (text) =>
-      readEach(text, (line) => {
-        const [, name, path, readOnly] = /^([^:]+):([^:]+)(:ro)?$/.exec(line) ?? [];
-        if (name === undefined) return undefined;
-        return { name, path, ...(readOnly === undefined ? {} : { read_only: true }) };
-      }),
-    expected: "must be NAME:/folder or NAME:/folder:ro on each line",
+  /** As the API takes a sandbox's memory. */
+  memory: {
+    read(text) {
+      const mib = QUANTITIES.mebibytes.read(text);
+      return mib === undefined ? undefined : `${mib}Mi`;
+    },
+    expected: QUANTITIES.mebibytes.expected,
   },
+  mounts: parsedBy((text) =>
+    splitLines(text).map((line) => {
+      const parts = splitVolumeText(line);
+      if (parts === undefined)
+        throw new AppError(
+          "invalid_request",
+          "must be NAME:/folder[:ro,share,nocopy] on each line",
+        );
+      return { name: parts.source, path: parts.path, ...parseVolumeModes(parts.modes) };
+    }),
+  ),
   secrets: { read: (text) => readEach(text, parseSecretUse), expected: "" },
   httpRules: rulesFormat(parseHttpRule),
   secretRules: rulesFormat(parseSecretRule),

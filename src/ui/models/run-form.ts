@@ -24,40 +24,34 @@ export const runInputs = (
     hint: "An image such as debian:13, or the name, tag or id of a template or snapshot",
     required: true,
     options: templates.map(([name, template]) => [name, imageText(template)]),
-    flag: "",
   },
   {
     name: "main.command",
     label: "Command",
     hint: "Such as python -m http.server; default: its own. The sandbox stops when the command ends",
     format: FORMATS.command,
-    flag: "",
-    isVerbatim: true,
   },
   {
     name: "name",
     label: "Name",
     hint: "Lower-case letters, digits and dashes; optional",
-    flag: "--name",
   },
   {
     name: "cpus",
     label: "Processors",
     hint: "Such as 2; default: as the template",
-    flag: "--cpus",
   },
   {
     name: "memory",
     label: "Memory",
     hint: "Such as 512Mi or 2Gi; default: as the template",
-    flag: "--memory",
+    format: FORMATS.memory,
   },
   {
     name: "timeout_s",
     label: "Timeout",
     hint: "Such as 15m or 7d, after which it is deleted or paused; default: none",
     format: FORMATS.seconds,
-    flag: "--timeout",
   },
   {
     name: "on_timeout",
@@ -68,7 +62,6 @@ export const runInputs = (
       ["", "Delete it"],
       ["pause", "Pause it"],
     ],
-    flag: "--on-timeout",
   },
   {
     name: "node",
@@ -80,16 +73,14 @@ export const runInputs = (
       [ANY_NODE, "A node with a low load"],
       ...nodeChoices(nodes),
     ],
-    flag: "--node",
   },
 ];
 
-const perLine = (name: string, label: string, hint: string, flag: string): Input => ({
+const perLine = (name: string, label: string, hint: string): Input => ({
   name,
   label,
   hint: `${hint}, one per line`,
   kind: "lines",
-  flag,
 });
 
 /** @param networks suggestions; any name can be typed */
@@ -97,14 +88,18 @@ export const runOptions = (
   networks: readonly NetworkRecord[],
 ): Record<string, readonly Input[]> => ({
   "Environment, labels and volumes": [
-    { ...perLine("env", "Environment", "NAME=value", "--env"), format: FORMATS.pairs },
-    { ...perLine("labels", "Labels", "key=value", "--label"), format: FORMATS.pairs },
+    { ...perLine("env", "Environment", "NAME=value"), format: FORMATS.pairs },
+    { ...perLine("labels", "Labels", "key=value"), format: FORMATS.pairs },
     {
-      ...perLine("volumes", "Volumes", "NAME:/folder, with :ro to read", "--volume"),
+      ...perLine(
+        "volumes",
+        "Volumes",
+        "Created if missing. NAME:/folder, with :ro to read or :share to share it",
+      ),
       format: FORMATS.mounts,
     },
     {
-      ...perLine("node_labels", "Labels of the node", "key=value", "--node-label"),
+      ...perLine("node_labels", "Labels of the node", "key=value"),
       format: FORMATS.pairs,
     },
   ],
@@ -115,7 +110,6 @@ export const runOptions = (
       hint: "The sandboxes of a network reach each other by name",
       options: networks.map(({ name, subnet }) => [name, subnet]),
       format: FORMATS.network,
-      flag: "--network",
     },
     {
       name: "network.allow_internet_access",
@@ -123,24 +117,21 @@ export const runOptions = (
       hint: "It reaches only the allowed destinations",
       kind: "checkbox",
       format: FORMATS.off,
-      flag: "--no-allow-internet-access",
     },
     {
       name: "public_ports",
       label: "Public ports",
       hint: "Its ports need no token",
       kind: "checkbox",
-      flag: "--public-ports",
     },
     perLine(
       "network.allow_out",
       "Allowed destinations",
       "Addresses, networks or domains; without a denial, all else is denied",
-      "--allow-out",
     ),
-    perLine("network.deny_out", "Denied destinations", "Addresses or networks", "--deny-out"),
+    perLine("network.deny_out", "Denied destinations", "Addresses or networks"),
     {
-      ...perLine("egress.secrets", "Secrets", "NAME or NAME=VARIABLE", "--secret"),
+      ...perLine("egress.secrets", "Secrets", "NAME or NAME=VARIABLE"),
       format: FORMATS.secrets,
     },
     {
@@ -149,7 +140,6 @@ export const runOptions = (
       hint: "Such as deny POST api.example.com/v1/*, one per line. The first match decides",
       kind: "lines",
       format: FORMATS.httpRules,
-      flag: "--http",
     },
   ],
   "Lifecycle and limits": [
@@ -158,34 +148,29 @@ export const runOptions = (
       label: "Sleep after",
       hint: "Time without use, such as 5m; 0: never. Any use wakes it",
       format: FORMATS.seconds,
-      flag: "--sleep-after",
     },
     {
       name: "durable",
       label: "Durable",
       hint: "Another node gets a copy of each pause, so it outlives its node",
       kind: "checkbox",
-      flag: "--durable",
     },
     {
       name: "checkpoint_every_s",
       label: "Checkpoint every",
       hint: "Such as 10m: it is durable, and also copied while it runs",
       format: FORMATS.seconds,
-      flag: "--checkpoint-every",
     },
     {
       name: "auto_resume",
       label: "Resume on use",
       hint: "A request to the paused sandbox resumes it",
       kind: "checkbox",
-      flag: "--auto-resume",
     },
     {
       name: "restart",
       label: "Restart",
       hint: "no (default), on-failure, on-failure:3, always or unless-stopped",
-      flag: "--restart",
     },
     {
       name: "disk_sync",
@@ -193,60 +178,52 @@ export const runOptions = (
       hint: "Its syncs return at once, and a power cut may damage its disk",
       kind: "checkbox",
       format: FORMATS.off,
-      flag: "--no-disk-sync",
     },
     {
       name: "boot",
       label: "Boot from the disk",
       hint: "Without the saved memory, also where that cannot run",
       kind: "checkbox",
-      flag: "--boot",
     },
     {
       name: "platform",
       label: "Architecture",
       hint: "amd64 or arm64; default: that of the node",
-      flag: "--platform",
     },
     {
       name: "max_cpus",
       label: "Most processors",
       hint: "What a resize must be able to reach",
-      flag: "--max-cpus",
     },
     {
       name: "max_memory",
       label: "Most memory",
+      format: FORMATS.memory,
       hint: "What a resize must be able to reach",
-      flag: "--max-memory",
     },
     {
       name: "limits.cpu_millis",
       label: "Processor limit",
       hint: "1000 is one processor",
       format: FORMATS.count,
-      flag: "--cpu-limit",
     },
     {
       name: "limits.disk_bytes_per_s",
       label: "Disk rate",
       hint: "In a second, such as 50Mi",
       format: FORMATS.bytesPerSecond,
-      flag: "--disk-rate",
     },
     {
       name: "limits.disk_iops",
       label: "Disk requests",
       hint: "In a second",
       format: FORMATS.count,
-      flag: "--disk-iops",
     },
     {
       name: "limits.network_bytes_per_s",
       label: "Network rate",
       hint: "In a second, such as 10Mi",
       format: FORMATS.bytesPerSecond,
-      flag: "--network-rate",
     },
   ],
 });

@@ -1,14 +1,13 @@
 /** Says in forms when a sandbox will be deleted or paused without a further request. Pure. */
 import { type Quota, type SandboxInfo, durationText } from "../../domain/index.ts";
 
-/** Choices for a timeout: as the command takes it, in words, and in seconds. */
+/** Choices for a timeout: as the command takes it, and in words. */
 export const TIMES = [
-  ["15m", "15 minutes", 900],
-  ["1h", "1 hour", 3_600],
-  ["4h", "4 hours", 14_400],
-  ["1d", "1 day", 86_400],
-  ["7d", "7 days", 604_800],
-  ["none", "Never: no timeout", null],
+  ["15m", "15 minutes"],
+  ["1h", "1 hour"],
+  ["4h", "4 hours"],
+  ["1d", "1 day"],
+  ["7d", "7 days"],
 ] as const;
 
 export const timeoutVerb = ({ on_timeout }: SandboxInfo): "paused" | "deleted" =>

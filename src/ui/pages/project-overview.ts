@@ -36,6 +36,6 @@ export function projectOverviewPage(
         ><a class="btn" href="/ui/templates/new">New template</a>
       </div>
     </div>
-    ${emulationNotice(rows.nodes)}
+    ${emulationNotice(rows.visitor.services.nodes.list())}
     <div id="project">${content}</div>`;
 }

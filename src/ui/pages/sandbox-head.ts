@@ -1,36 +1,27 @@
 /** The top of a sandbox's pages: its name, status, actions and tabs. */
 import type { NodeFact, SandboxInfo } from "../../domain/index.ts";
-import { confirmLink, statusMark, warningText } from "../frame/bits.ts";
+import { statusMark, warningText } from "../frame/bits.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { shownStatus } from "../models/sandbox-failures.ts";
 import { findObstacle } from "../models/sandbox-obstacles.ts";
 import { sandboxName, sandboxPath, sandboxSentence } from "../models/sandboxes.ts";
-import { SANDBOX_ACTIONS } from "./sandbox-actions.ts";
+import { actionLink } from "../actions/action.ts";
+import { SANDBOX_ACTIONS } from "../actions/sandboxes.ts";
+import type { Visitor } from "../frame/visitor.ts";
 
 export interface SandboxHead {
   readonly box: SandboxInfo;
   readonly nodes: readonly NodeFact[];
   /** Absent if the visitor may work in it; otherwise the reason. */
   readonly denial: Html | undefined;
-  /** False for a token that may not work in it. Others are led to the sign-in. */
-  readonly mayChange: boolean;
+  readonly visitor: Visitor;
 }
 
 export const sandboxTitle = (box: SandboxInfo): string =>
   `${shownStatus(box).word}: ${sandboxName(box)}`;
 
-function actions({ box, nodes, mayChange }: SandboxHead): Html {
-  const link = (action: string, text: string, kind = ""): Html =>
-    findObstacle(action, box, nodes) === undefined
-      ? confirmLink(sandboxPath(box.sandbox_id, `/${action}`), text, kind)
-      : nothing;
-  if (box.status === "DELETED" || !mayChange) return nothing;
-  const links = SANDBOX_ACTIONS.map((action) => {
-    const offer = action.link(box);
-    return offer === undefined ? nothing : link(action.name, offer.text, offer.kind);
-  });
-  return join([box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing, ...links]);
-}
+const actions = ({ box, visitor }: SandboxHead): Html =>
+  join(Object.values(SANDBOX_ACTIONS).map((action) => actionLink(action, box, visitor)));
 
 /**
  * The style sheet shows the part that the address names, so a terminal outlasts a change of tabs.

@@ -1,5 +1,7 @@
 /** The list of the cluster's sandboxes. */
 import { SANDBOX_STATUSES, type SandboxPage } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { RUN_ACTIONS } from "../actions/run.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { commandBox, emptyState } from "../frame/bits.ts";
@@ -84,7 +86,7 @@ export function sandboxesPage(model: SandboxListModel): Html {
       );
   return html`<div class="head">
       <div><h1>Sandboxes</h1></div>
-      <div class="acts"><a class="btn primary" href="/ui/run">New sandbox</a></div>
+      <div class="acts">${actionLink(RUN_ACTIONS.create, undefined, model.rows.visitor)}</div>
     </div>
     ${filterForm({ action, fields: filterFields(query), isFiltered, sorting })}
     ${sandboxList("sandboxes", model, empty)}`;

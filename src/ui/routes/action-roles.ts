@@ -7,7 +7,6 @@ import { ROLES, reaches, type Role } from "../../domain/index.ts";
 import { selectionPath } from "../actions/action.ts";
 import { ACTIONS } from "../actions/all.ts";
 import { SELECTION_ACTIONS } from "../models/selection.ts";
-import { SANDBOX_ACTIONS } from "../pages/sandbox-actions.ts";
 
 /** `open`: concerns only the visitor's own browser. */
 export type ActionNeed = Role | "open";
@@ -39,7 +38,6 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/tags/:name/delete": "write",
   "/jobs/:id/cancel": "write",
 
-  ...Object.fromEntries(SANDBOX_ACTIONS.map(({ name, role }) => [`/sandboxes/:id/${name}`, role])),
   ...Object.fromEntries(SELECTION_ACTIONS.map(({ path, role }) => [path, role])),
   "/run": "use",
   "/sandboxes/:id/connect": "use",

@@ -35,7 +35,6 @@ import { registerRetention } from "./retention.ts";
 import { openSession } from "../frame/session.ts";
 import { assertMayChange, findAccess, registerSignIn, turnAway } from "./sign-in.ts";
 import { findVisitor } from "./sign-in-cookie.ts";
-import { registerSandboxActions } from "./sandbox-actions.ts";
 import { registerSandboxFiles } from "./sandbox-files.ts";
 import { registerSandboxes } from "./sandboxes.ts";
 import { registerSnapshotActions } from "./snapshot-actions.ts";
@@ -44,7 +43,6 @@ import { registerStorage } from "./storage.ts";
 import { registerUsage } from "./usage.ts";
 import { registerTags } from "./tags.ts";
 import { noticeText } from "../models/notices.ts";
-import { sandboxNoticeText } from "../pages/sandbox-actions.ts";
 import { roleSheet } from "./action-roles.ts";
 import { createMeasure } from "../live/measurements.ts";
 import { createVisitor } from "./visitor.ts";
@@ -59,7 +57,6 @@ import { registerNetworks } from "./networks.ts";
 import { registerSecrets } from "./secrets.ts";
 import { registerVolumes } from "./volumes.ts";
 import { registerWebhooks } from "./webhooks.ts";
-import { registerRun } from "./run.ts";
 import { registerSelection } from "./selection.ts";
 import { registerWhy } from "./why.ts";
 
@@ -140,7 +137,7 @@ export function createUi(deps: UiDependencies): Hono & {
       const isLoad = c.req.method === "GET" && c.req.header("hx-request") === undefined;
       const notice = isLoad ? notices.get(id) : undefined;
       if (isLoad) notices.delete(id);
-      const old = noticeText(c.req.query("notice")) ?? sandboxNoticeText(c.req.query("notice"));
+      const old = noticeText(c.req.query("notice"));
       const shown = c.req.method === "GET" ? view : { ...view, isStatic: true };
       return c.html(
         await layout(shown, pageContext(c), notice ?? old),
@@ -205,14 +202,12 @@ export function createUi(deps: UiDependencies): Hono & {
   registerSecrets(app, ui);
   registerRecovery(app, ui);
   registerWebhooks(app, ui);
-  registerRun(app, ui);
   registerSelection(app, ui);
   registerRetention(app, ui);
   registerCompat(app, ui);
   // Registered before the template pages, because `new` is not an id.
   registerActions(app, ui);
   registerSandboxes(app, ui);
-  registerSandboxActions(app, ui);
   registerSandboxFiles(app, ui);
   registerAccess(app, ui);
   registerRedo(app, ui);

@@ -6,10 +6,7 @@ import { act, callContext, showConfirmation, withNotice } from "./actions.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { createSubmissions } from "./submissions.ts";
 
-const KINDS = [
-  ["sandbox", "sandboxes"],
-  ["volume", "volumes"],
-] as const;
+const KINDS = [["volume", "volumes"]] as const;
 
 export function registerRecovery(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();

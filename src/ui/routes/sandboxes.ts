@@ -13,7 +13,7 @@ import {
 import type { SandboxConfig, SandboxInfo } from "../../domain/index.ts";
 import { createNames, findTemplate } from "../models/lookups.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { readSandboxQuery, sandboxName, sandboxPath, type Visit } from "../models/sandboxes.ts";
+import { readSandboxQuery, sandboxName, type Visit } from "../models/sandboxes.ts";
 import { sandboxPage } from "../pages/sandbox.ts";
 import { type SandboxHead, sandboxTitle } from "../pages/sandbox-head.ts";
 import { type SandboxListModel, sandboxesPage } from "../pages/sandboxes.ts";
@@ -45,15 +45,11 @@ async function fetchConfig(ui: Ui, c: UiContext, box: SandboxInfo) {
     .catch(() => undefined);
 }
 
-/** A visitor who is not signed in gets the links too, and is led to the sign-in. */
-const mayEnter = (c: UiContext, box: SandboxInfo): boolean =>
-  c.get("access").name === undefined || describeDenial(c, box) === undefined;
-
 export const readHead = (ui: Ui, c: UiContext, box: SandboxInfo): SandboxHead => ({
   box,
   nodes: ui.services.nodes.list(),
   denial: describeDenial(c, box),
-  mayChange: mayEnter(c, box),
+  visitor: c.get("visitor"),
 });
 
 /** @param measured the sandboxes whose use the rows show */
@@ -66,9 +62,7 @@ export const readRowContext = async (
   names,
   use: await ui.measure(c.get("visitor"), measured),
   visit: readVisit(ui, c),
-  mayEnter: (box) => mayEnter(c, box),
-  nodes: ui.services.nodes.list(),
-  now: ui.clock.now(),
+  visitor: c.get("visitor"),
 });
 
 /**
@@ -114,7 +108,6 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
       title: "Sandboxes",
       tone: "idle",
       section: "sandboxes",
-      path: list.path,
       jsonUrl,
       command: commandLines.allSandboxes(all),
       body: sandboxesPage(list),
@@ -133,7 +126,6 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
       title: sandboxTitle(box),
       tone: shownStatus(box).tone,
       section: "sandboxes",
-      path: sandboxPath(id),
       jsonUrl: `/v1/sandboxes/${id}?all=true`,
       command: commandLines.sandbox(id),
       extras:
@@ -160,7 +152,6 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
       title: `Requests of ${sandboxName(box)}`,
       tone: "idle",
       section: "sandboxes",
-      path: pagePath(c),
       command: commandLines.of("sandbox", "requests", id),
       body: requestsPage(box, listRequests(items, pagePath(c)), clock.now()),
     });

@@ -28,6 +28,7 @@ export function createVisitor(deps: UiDependencies, c: UiContext): Visitor {
     caller,
     services: deps.servicesFor(caller),
     now: deps.clock.now(),
+    clock: deps.clock,
     isUpdate: c.env?.update !== undefined,
     may: (route) => deps.api.allows(caller, route),
     send,

@@ -19,6 +19,7 @@ import {
   type SandboxInfo,
   type SandboxRequest,
   type Sighting,
+  assertMovable,
 } from "../../../domain/index.ts";
 import { upgradeSandbox } from "../../../migrations/sandboxes/sandbox-forms.ts";
 import { assertHostStays } from "./admission/host-stopping.ts";
@@ -74,19 +75,10 @@ export class SandboxHandOver {
     const sandbox = this.#context.registry.require(idOrName);
     const { id, info, row } = sandbox;
     sandbox.assertNotStopping();
-    if (info.status === "STARTING") {
-      throw new AppError("wrong_status", `sandbox ${id} is STARTING: move it when it runs`);
-    }
-    if (info.purpose !== undefined) {
-      throw new AppError("wrong_status", `sandbox ${id} cannot be moved: it is a temporary guest`);
-    }
-    if (info.delete_when === "detached") {
-      const why = "it ends with its client's connection, which a move would cut";
-      throw new AppError("wrong_status", `sandbox ${id} cannot be moved: ${why}`);
-    }
+    assertMovable(info);
     const { spec, tokens } = row;
-    if (spec !== undefined && info.note === undefined) return { info, spec, tokens };
-    const why = info.note ?? "the request that started it is lost";
+    if (spec !== undefined) return { info, spec, tokens };
+    const why = "the request that started it is lost";
     throw new AppError("sandbox_unavailable", `sandbox ${id} cannot be moved now: ${why}`);
   }
 

@@ -1,12 +1,11 @@
 /** Finds the volumes that are a part of their sandbox, which forks and snapshots therefore copy. */
 import {
   ANONYMOUS_LABEL,
-  AppError,
   type SandboxInfo,
   type SavedVolume,
-  listVolumeNames,
   pickFields,
   qualifiedName,
+  assertVolumesSaved,
 } from "../../../domain/index.ts";
 import type { StoredVolume, Volumes } from "./volume-store.ts";
 
@@ -25,26 +24,17 @@ export function findAnonymousDisk(
   return isAnonymous ? volume : undefined;
 }
 
-/**
- * A guest's memory caches the state of its volumes, so restoring the memory would corrupt a volume
- * that was not saved with it.
- * @param operation names what is refused
- * @throws AppError sandbox_has_volumes
- */
+/** @throws AppError as `assertVolumesSaved` */
 export function assertOnlyAnonymous(
   volumes: Pick<Volumes, "get">,
   info: SandboxInfo,
   operation: string,
 ): void {
-  const { sandbox_id, project } = info;
-  const others = listVolumeNames(info)
-    .filter((name) => findAnonymousDisk(volumes, info, name) === undefined)
-    .map((name) => qualifiedName(project, name));
-  if (others.length > 0) {
-    const why = `sandbox ${sandbox_id} has volumes (${others.join(", ")}), so it allows no ${operation}`;
-    const hint = "only anonymous volumes whose disks the sandbox has are copied with the sandbox";
-    throw new AppError("sandbox_has_volumes", why, { meta: { hint } });
-  }
+  assertVolumesSaved(
+    info,
+    operation,
+    (name) => findAnonymousDisk(volumes, info, name) !== undefined,
+  );
 }
 
 /** Describes the volumes that a snapshot of the sandbox saves. @throws as `assertOnlyAnonymous` */

@@ -6,6 +6,7 @@ import {
   parseReference,
   type RecoveredSandbox,
   type RecoverRequest,
+  refuseRecovery,
 } from "../../../../domain/index.ts";
 import type { SandboxLocation } from "../../sandboxes/cluster/cluster-find.ts";
 import type { CopyDeps } from "./deps.ts";
@@ -63,9 +64,7 @@ export class LostSandboxes {
     if (recordId === undefined || item === undefined || !isSandboxSummary(item)) {
       const [known] = inventory.findSandboxes(key);
       if (known === undefined) throw new AppError("sandbox_not_found", `sandbox ${key} not found`);
-      const isUp = this.#deps.outages.isUp(known.node_id);
-      const why = isUp ? `its node ${known.node_id} is up` : "it has no checkpoint on another node";
-      throw new AppError("wrong_status", `sandbox ${key} cannot be recovered: ${why}`);
+      throw refuseRecovery(key, known.node_id, this.#deps.outages.isUp(known.node_id));
     }
     const nodeId = await this.#takeovers.takeOver(recordId, { force: accept_data_loss === true });
     const checkpoint_age_s = Math.max(0, Math.round((clock.now() - Date.parse(taken_at)) / 1_000));

@@ -11,13 +11,13 @@ import {
   candidateOrder,
   findMoveObstacle,
   getArchitecture,
-  hasRestartPolicy,
   lacksKvm,
   leastLoaded,
   reaches,
   templateScope,
   findCommonestNode,
   qualifiedName,
+  toOwnMoveNeeds,
 } from "../../../../domain/index.ts";
 import type { MovesDeps } from "./deps.ts";
 import type { MoveSubject } from "./move-rpc.ts";
@@ -47,12 +47,9 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
   const template = isForced ? undefined : deps.records.get("template", info?.template_id ?? "");
   return {
     driver: sandbox && deps.driver.name,
-    architecture: info && getArchitecture(info),
+    ...(info && toOwnMoveNeeds(info)),
     hasVolumes: volumes.length > 0,
     isWanted: order.isWanted,
-    hasRestartPolicy: hasRestartPolicy(info ?? {}),
-    isOfProject: info?.project !== undefined,
-    hidesLocalhost: info?.hide_localhost,
     labels: (isForced ? undefined : info?.node_labels) ?? {},
     scope: templateScope(template),
   };

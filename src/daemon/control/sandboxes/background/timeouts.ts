@@ -21,6 +21,7 @@ import {
   withoutUndefined,
   type SandboxInfo,
   type SandboxTimeoutRequest,
+  assertTimeoutChangeable,
 } from "../../../../domain/index.ts";
 import type { WorkQueue } from "../../../../system/work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
@@ -59,10 +60,8 @@ export async function changeTimeout(
   request: SandboxTimeoutRequest,
 ): Promise<SandboxInfo> {
   const { admission, clock } = context;
-  const { id, info } = sandbox;
-  if (info.status === "STOPPED") {
-    throw new AppError("wrong_status", `cannot change the timeout of sandbox ${id}: it is STOPPED`);
-  }
+  const { info } = sandbox;
+  assertTimeoutChangeable(info);
   // An idle timeout promises no lifetime, so it cannot conflict with the project's limit.
   if (request.idle !== true) assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
   const fields = {

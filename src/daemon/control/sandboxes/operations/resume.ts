@@ -25,6 +25,7 @@ import {
   type SandboxInfo,
   type WithSpace,
   type Wanted,
+  assertResumable,
 } from "../../../../domain/index.ts";
 import { toNodeGuest } from "../../deps/node-guest.ts";
 import { followProject } from "../../deps/project-starts.ts";
@@ -124,13 +125,8 @@ export async function resumeSandbox(
     const fields = timeoutFields(info, { timeout_s, extend_only: true }, clock.now());
     return { sandbox: await sandbox.commit({ type: "update", fields }), resumed: false };
   }
-  if (info.status === "STOPPED") {
-    const what = `sandbox ${sandboxId} is STOPPED, and its memory is gone: start it from its disk`;
-    const hint = `templatecenter sandbox start ${sandboxId}`;
-    throw new AppError("wrong_status", what, { meta: { hint } });
-  }
+  assertResumable(info);
   if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
-  assertBootConfirmed(info);
   const start = planStart(context, sandbox, signal);
   assertCapability(driver, boots ? "restart" : "pause");
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);

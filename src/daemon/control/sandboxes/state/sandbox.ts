@@ -9,7 +9,6 @@ import {
   KeyedLock,
   RELEASE_REASONS,
   originSnapshotId,
-  endText,
   isListed,
   projectField,
   toSandboxModel,
@@ -29,6 +28,7 @@ import {
   type SandboxState,
   type SandboxTokens,
   withSuspendedTime,
+  assertRunning,
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Quotas } from "../../quotas/quotas.ts";
@@ -200,14 +200,8 @@ export class Sandbox implements SandboxModel {
 
   /** Also accepts a sleeping sandbox. @throws AppError wrong_status, sandbox_unavailable */
   requireRunning(): { readonly info: SandboxInfo; readonly spec: SandboxRequest } {
-    const { status } = this.info;
-    if (status === "RUNNING") return { info: this.info, spec: this.requireSpec() };
-    const advice = { PAUSED: ": resume it first", STOPPED: ": start it first" }[status as string];
-    const what = `sandbox ${this.id} is ${status}, not RUNNING${advice ?? ""}`;
-    const { end, pause_reason } = this.info;
-    const isByNode = end?.exceeded !== undefined || end?.reason === "out_of_memory";
-    const why = isByNode ? endText(end) : pause_reason;
-    throw new AppError("wrong_status", why === undefined ? what : `${what}; ${why}`);
+    assertRunning(this.info);
+    return { info: this.info, spec: this.requireSpec() };
   }
 
   /** @throws AppError wrong_status */
