@@ -74,7 +74,7 @@ const LINEAR = [
     "/ui/storage",
     "/ui/storage/retention?keep_last=1",
     "/ui/cluster/members/scale-3/remove",
-    "/ui/artifacts/ARTIFACT/why",
+    "/ui/artifacts/ARTIFACT",
     "/v1/artifacts/ARTIFACT/why",
     "/v1/artifacts",
     "/v1/debug",

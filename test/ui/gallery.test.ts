@@ -75,7 +75,7 @@ const PAGES: readonly (readonly [string, SiteKind | "closed" | "reader", string]
   ["storage", "full", "/ui/storage"],
   ["collect", "full", "/ui/storage/collect"],
   ["retention", "full", "/ui/storage/retention"],
-  ["retention-tried", "two", "/ui/storage/retention?keep_last=2&unused_days=30"],
+  ["retention-tried", "two", "/ui/storage/retention?keep_last=2&unused_ttl=30d"],
   ["export", "full", `/ui/templates/${tplId("a")}/export`],
   ["export-elsewhere", "full", `/ui/templates/${tplId("c")}/export`],
   ["import", "full", "/ui/import"],

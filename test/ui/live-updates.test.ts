@@ -65,21 +65,14 @@ test("the page loads its state again after the daemon restarts", async () => {
   await page.locator("progress[value='55']").waitFor();
 });
 
-test("sandboxes that use a template are loaded after the page, and stay listed", async () => {
+test("the sandboxes that use a template follow the cluster", async () => {
   const page = await open(`/ui/templates/${tplId("a")}`);
   await live(page);
   const refs = page.locator(`#refs-${tplId("a")}`);
-  await refs.getByText("1 sandbox runs on it.").waitFor();
+  await refs.getByText("1 sandbox uses it").waitFor();
   expect(await refs.locator("tbody tr").innerText()).toMatch(/sb-4c1f\s+node-a\s+Active.*\s+3\s/s);
-  ui.site.service.restart();
-  await page.evaluate(CUT);
-  ui.site.service.publish("template", tplId("a"));
-  await live(page);
-  await page.getByRole("link", { name: "Why is it not ready on a node?" }).click();
-  await page.getByText("the node is drained").waitFor();
-  await refs.getByText("1 sandbox runs on it.").waitFor();
   ui.site.service.refs.length = 0;
-  await refs.getByRole("link", { name: "Check again" }).click();
+  ui.site.service.publish("template", tplId("a"));
   await refs.getByText("No sandbox uses it.").waitFor();
   expect(ui.problems).toEqual([]);
 });

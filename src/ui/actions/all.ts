@@ -7,6 +7,7 @@ import { FILE_ACTIONS } from "./files.ts";
 import { RUN_ACTIONS } from "./run.ts";
 import { SANDBOX_ACTIONS } from "./sandboxes.ts";
 import { SECRET_ACTIONS } from "./secrets.ts";
+import { STORAGE_ACTIONS } from "./storage.ts";
 
 const AREAS: readonly Readonly<Record<string, Action>>[] = [
   TOKEN_ACTIONS,
@@ -15,6 +16,7 @@ const AREAS: readonly Readonly<Record<string, Action>>[] = [
   RUN_ACTIONS,
   SANDBOX_ACTIONS,
   SECRET_ACTIONS,
+  STORAGE_ACTIONS,
   FILE_ACTIONS,
 ];
 

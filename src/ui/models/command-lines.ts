@@ -1,7 +1,6 @@
 /** Creates the CLI commands that pages show beside their actions. */
 import { shellWord } from "../../domain/index.ts";
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
-import type { RetentionForm } from "./retention.ts";
 import type { RedoForm } from "./redo.ts";
 
 const line = (...argv: readonly string[]): string =>
@@ -85,14 +84,6 @@ export const commandLines = {
   collectPreview: (): string => line("gc", "--dry-run"),
   whyArtifact: (id: string): string => line("why", "artifact", id),
   whyTemplate: (id: string): string => line("why", "template", id),
-  collect: (): string => line("gc"),
-  retentionPreview: (): string => line("retention", "--dry-run"),
-  retention: ({ keepLast, unusedDays }: RetentionForm): string =>
-    line(
-      "retention",
-      ...(keepLast === "" ? [] : ["--keep-last", keepLast]),
-      ...(unusedDays === "" ? [] : ["--unused-ttl", `${Number(unusedDays) * 24}h`]),
-    ),
   nodes: (): string => line("node", "list"),
   compat: (): string => line("compat", "matrix"),
   templateCompat: (id: string): string => line("compat", "matrix", "--template", id),

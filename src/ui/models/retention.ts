@@ -1,4 +1,5 @@
-/** Texts about retention. Pure. */
+/** The inputs and texts of retention. */
+import { parseDurationMs } from "../../domain/index.ts";
 import type {
   NodeFact,
   RetentionItem,
@@ -6,11 +7,13 @@ import type {
   RetentionReport,
 } from "../../domain/index.ts";
 import { absoluteTime, count, formatDuration, parseTime, relativeTime } from "../frame/format.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { FORMATS, type Input, type InputValues, readFields } from "./inputs.ts";
 
 const DAY_MS = 86_400_000;
 
 /** Formats a duration in days if possible, because it is configured in hours. */
-export const ttlText = (ms: number): string =>
+const ttlText = (ms: number): string =>
   ms % DAY_MS === 0 ? count(ms / DAY_MS, "day") : formatDuration(ms);
 
 /** Describes the rule in force. */
@@ -135,28 +138,31 @@ export function retentionEffects(report: RetentionReport): string[] {
   ];
 }
 
-/** Reason why nothing can be deleted now, if there is one. */
-export const heldBackText = ({
-  in_touch: isInTouch,
-  held_back: why = "this node is not in sync with the other nodes yet",
-}: Pick<RetentionReport, "in_touch" | "held_back">): { blocked?: string } =>
-  isInTouch ? {} : { blocked: `Nothing can be deleted now: ${why}.` };
+/** The names are those of the API's query. */
+export const RETENTION_INPUTS: readonly Input[] = [
+  {
+    name: "keep_last",
+    label: "Keep last",
+    hint: "Templates of each name or image. Empty: as configured",
+    format: FORMATS.count,
+  },
+  {
+    name: "unused_ttl",
+    label: "Unused for",
+    hint: "Such as 720h or 30d. Empty: as configured",
+    format: { read: parseDurationMs, expected: "must be a duration with its unit, such as 30d" },
+  },
+];
 
-export interface RetentionForm {
-  readonly keepLast: string;
-  readonly unusedDays: string;
-}
-
-/** Reads untrusted text. Invalid numbers are ignored. */
-export function readRetention(form: RetentionForm): Partial<RetentionPolicy> {
-  const whole = (text: string, max: number): number | undefined => {
-    const value = text.trim() === "" ? Number.NaN : Number(text);
-    return Number.isInteger(value) && value >= 0 ? Math.min(value, max) : undefined;
-  };
-  const keep_last = whole(form.keepLast, 1_000);
-  const days = whole(form.unusedDays, 36_500);
+/** @throws AppError invalid_request */
+export function readPolicy(values: InputValues): Partial<RetentionPolicy> {
+  const { keep_last, unused_ttl } = readFields(RETENTION_INPUTS, values);
   return {
-    ...(keep_last === undefined ? {} : { keep_last }),
-    ...(days === undefined ? {} : { unused_ttl_ms: days * DAY_MS }),
+    ...(typeof keep_last === "number" && { keep_last }),
+    ...(typeof unused_ttl === "number" && { unused_ttl_ms: unused_ttl }),
   };
 }
+
+/** The API's dry run would need the role write, and would add a row to the audit trail. */
+export const previewRetention = ({ services, caller }: Visitor, policy: Partial<RetentionPolicy>) =>
+  services.retention.apply({ dryRun: true, policy }, { requestId: "", actor: caller.actor });

@@ -2,23 +2,30 @@ import { provenanceText, type ArtifactInfo } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { commandBox, copyable, facts, statusMark, timeAgo } from "../frame/bits.ts";
 import { sizeFacts } from "../fragments/template-head.ts";
-import { lazy } from "../fragments/why.ts";
-import { html, join, type Html } from "../frame/html.ts";
+import { artifactWhy } from "../fragments/why.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
+import type { Visitor } from "../frame/visitor.ts";
 
-export const artifactPage = (artifact: ArtifactInfo, now: number): Html => {
+export const artifactPage = (artifact: ArtifactInfo, visitor: Visitor): Html => {
+  const { now } = visitor;
+  const isOperator = visitor.caller.project === undefined;
   const id = artifact.artifact_id;
   return html`<div class="head">
       <div>
-        <p class="crumb"><a href="/ui/storage">Storage</a></p>
+        ${isOperator ? html`<p class="crumb"><a href="/ui/storage">Storage</a></p>` : nothing}
         <h1>Root filesystem ${statusMark(status(artifact.status))}</h1>
         <p class="lead">${artifact.source_image_ref}</p>
       </div>
     </div>
-    <section>
-      <h2>Why is it still here?</h2>
-      ${lazy(`why-${id}`, `/ui/artifacts/${id}/why`, "Show why it is kept")}
-    </section>
+    ${
+      isOperator
+        ? html`<section>
+            <h2>Why is it still here?</h2>
+            ${artifactWhy(id, visitor)}
+          </section>`
+        : nothing
+    }
     <section class="split">
       <div class="card">
         <h2>Facts</h2>
@@ -44,14 +51,18 @@ export const artifactPage = (artifact: ArtifactInfo, now: number): Html => {
             "Packages",
             artifact.provenance?.packages_digest === undefined
               ? "not listed"
-              : html`<a href="/v1/artifacts/${id}/packages">SPDX document</a>`,
+              : html`<a href="/ui/artifacts/${id}/packages">SPDX document</a>`,
           ],
         ])}
       </div>
-      <div class="card">
-        <h2>From the command line</h2>
-        ${commandBox(commandLines.whyArtifact(id), "Why")}
-        ${commandBox(commandLines.collectPreview(), "Garbage")}
-      </div>
+      ${
+        isOperator
+          ? html`<div class="card">
+              <h2>From the command line</h2>
+              ${commandBox(commandLines.whyArtifact(id), "Why")}
+              ${commandBox(commandLines.collectPreview(), "Garbage")}
+            </div>`
+          : nothing
+      }
     </section>`;
 };

@@ -2,45 +2,49 @@
  * Shows the retention rule in force, the nodes that limit it, and the templates that it would
  * delete.
  */
-import type { NodeFact, RetentionPolicy, RetentionReport } from "../../domain/index.ts";
-import { commandLines } from "../models/command-lines.ts";
-import { commandBox, confirmLink, emptyState, statusMark, timeAgo } from "../frame/bits.ts";
+import {
+  type AppError,
+  type RetentionPolicy,
+  type RetentionReport,
+  policyInForce,
+} from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { STORAGE_ACTIONS } from "../actions/storage.ts";
+import { emptyState, statusMark, timeAgo } from "../frame/bits.ts";
+import { inputFields } from "../fragments/inputs.ts";
 import { table } from "../fragments/tables.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
+import { type InputValues, toProblems } from "../models/inputs.ts";
+import { createNames } from "../models/lookups.ts";
 import {
+  RETENTION_INPUTS,
   duesText,
   fateText,
   nodeRules,
   reasonText,
   ruleText,
-  type RetentionForm,
 } from "../models/retention.ts";
 import { status } from "../frame/status.ts";
-import type { Names } from "../models/names.ts";
+import type { Visitor } from "../frame/visitor.ts";
 
-export interface RetentionModel {
-  readonly names: Names;
-  readonly nodes: readonly Pick<NodeFact, "node_id" | "retention">[];
-  /** Rule in force, without the visitor's own numbers. */
-  readonly inForce: RetentionPolicy;
+interface RetentionModel {
   /** Result of the dry run. */
   readonly report: RetentionReport;
-  readonly form: RetentionForm;
-  /** True if the visitor tries other numbers. */
-  readonly isTried: boolean;
-  readonly now: number;
+  /** The rule that the visitor tries, and its errors. */
+  readonly values: InputValues;
+  readonly refusal: AppError | undefined;
 }
 
 const isOff = ({ keep_last, unused_ttl_ms }: RetentionPolicy) =>
   keep_last === 0 && unused_ttl_ms === 0;
 
-const ruleTable = ({ nodes, inForce }: RetentionModel): Html =>
+const ruleTable = (rules: ReturnType<typeof nodeRules>): Html =>
   table(
     "Configuration of the nodes",
     ["Node", "Keep last", "Unused for", "Effect on the rule"],
-    nodeRules(nodes, inForce).map(
+    rules.map(
       (rule) =>
-        html`<tr>
+        html`<tr id="rule-${rule.nodeId}">
           <th scope="row"><a href="/ui/nodes/${rule.nodeId}">${rule.nodeId}</a></th>
           <td class="num">${rule.keepLast}</td>
           <td class="num">${rule.unusedTtl}</td>
@@ -62,13 +66,14 @@ const listedItems = ({ items: all }: RetentionReport): RetentionReport["items"] 
         ...all.filter(({ kept_by }) => kept_by !== ""),
       ].slice(0, MAX_ITEMS);
 
-const items = ({ report, names, now }: RetentionModel): Html =>
-  table(
+const items = (report: RetentionReport, { services, now }: Visitor): Html => {
+  const names = createNames(services);
+  return table(
     "Templates that the rule applies to",
     ["Template", "Action", "Why", "Line", "Status", "Made", "Last used"],
     listedItems(report).map(
       (retentionItem) =>
-        html`<tr>
+        html`<tr id="due-${retentionItem.template_id}">
           <th scope="row">
             <a
               href="/ui/templates/${retentionItem.template_id}"
@@ -87,28 +92,30 @@ const items = ({ report, names, now }: RetentionModel): Html =>
         </tr>`,
     ),
   );
+};
 
-const numberField = (name: string, label: string, value: string, max: number): Html =>
-  html`<span class="pair"
-    ><label for="r-${name}">${label}</label
-    ><input id="r-${name}" name="${name}" type="number" min="0" max="${max}" value="${value}"
-  /></span>`;
+const readTried = (values: InputValues): Record<string, string> =>
+  Object.fromEntries(
+    RETENTION_INPUTS.flatMap(({ name }) => (values[name] ? [[name, values[name]]] : [])),
+  );
 
-const tryForm = ({ form, isTried }: RetentionModel): Html =>
-  html`<form class="filter" method="get" action="/ui/storage/retention">
-    ${numberField("keep_last", "Keep last", form.keepLast, 1_000)}
-    ${numberField("unused_days", "Unused for days", form.unusedDays, 36_500)}
-    <button type="submit" class="btn">Try</button>${
-      isTried ? html`<a href="/ui/storage/retention">Clear</a>` : nothing
-    }
+const tryForm = ({ values, refusal }: RetentionModel): Html =>
+  html`<form class="card" method="get" action="/ui/storage/retention">
+    <div class="grid">
+      ${inputFields(RETENTION_INPUTS, values, refusal ? toProblems(RETENTION_INPUTS, refusal) : {})}
+    </div>
+    <div class="acts">
+      <button type="submit" class="btn">Try</button>${
+        Object.keys(readTried(values)).length > 0
+          ? html`<a class="btn" href="/ui/storage/retention">Clear</a>`
+          : nothing
+      }
+    </div>
   </form>`;
 
-const dryRun = (model: RetentionModel): Html => {
-  const { report, form, isTried } = model;
-  const query = new URLSearchParams({
-    ...(form.keepLast === "" ? {} : { keep_last: form.keepLast }),
-    ...(form.unusedDays === "" ? {} : { unused_days: form.unusedDays }),
-  }).toString();
+const dryRun = ({ report, values }: RetentionModel, visitor: Visitor): Html => {
+  const query = readTried(values);
+  const isTried = Object.keys(query).length > 0;
   if (isOff(report.policy) && report.items.length === 0) {
     return emptyState(
       "No templates are deleted automatically",
@@ -124,7 +131,7 @@ const dryRun = (model: RetentionModel): Html => {
             nothing is deleted${report.in_touch ? " automatically" : ""}.
           </p>`
     }
-    ${report.items.length === 0 ? nothing : items(model)}
+    ${report.items.length === 0 ? nothing : items(report, visitor)}
     ${
       report.items.length > MAX_ITEMS
         ? html`<p class="dim">
@@ -133,24 +140,22 @@ const dryRun = (model: RetentionModel): Html => {
         : nothing
     }
     ${
-      report.items.some(({ kept_by }) => kept_by === "")
+      report.in_touch && report.items.some(({ kept_by }) => kept_by === "")
         ? html`<p>
-            ${confirmLink(
-              `/ui/storage/retention/apply${query === "" ? "" : `?${query}`}`,
-              "Delete these now",
-              "danger",
-            )}
+            ${actionLink(STORAGE_ACTIONS.applyRetention, undefined, visitor, isTried ? { query } : {})}
           </p>`
         : nothing
     }`;
 };
 
-export const retentionPage = (model: RetentionModel): Html =>
-  html`<div class="head">
+export function retentionPage(model: RetentionModel, visitor: Visitor): Html {
+  const nodes = visitor.services.nodes.list();
+  const inForce = policyInForce(nodes);
+  return html`<div class="head">
       <div>
         <p class="crumb"><a href="/ui/storage">Storage</a></p>
         <h1>Retention</h1>
-        <p class="lead">${ruleText(model.inForce)}</p>
+        <p class="lead">${ruleText(inForce)}</p>
       </div>
     </div>
     <section>
@@ -164,15 +169,12 @@ export const retentionPage = (model: RetentionModel): Html =>
           applies only if every node has it, and the mildest setting counts. A template that is due
           is announced, and deleted if it is still due after <code>retention_grace</code>.
         </p>
-        ${ruleTable(model)}
+        ${ruleTable(nodeRules(nodes, inForce))}
       </div>
     </section>
     <section>
       <h2>Dry run</h2>
       ${tryForm(model)}
-      <div class="answer">${dryRun(model)}</div>
-    </section>
-    <section class="card">
-      <h2>From the command line</h2>
-      ${commandBox(commandLines.retentionPreview(), "Preview")}
+      <div class="answer">${model.refusal ? nothing : dryRun(model, visitor)}</div>
     </section>`;
+}

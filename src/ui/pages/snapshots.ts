@@ -12,7 +12,8 @@ import { replicaTable } from "../fragments/replica-table.ts";
 import { selectionBar } from "../fragments/selection-bar.ts";
 import { table } from "../fragments/tables.ts";
 import { editFacts } from "../fragments/template-head.ts";
-import { lazy } from "../fragments/why.ts";
+import { templateUsers } from "../fragments/why.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { ROWS, snapshotName, snapshotSentence, type SnapshotQuery } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
@@ -206,9 +207,10 @@ export interface SnapshotModel {
   readonly lineage: readonly LineageEntry[];
   readonly names: Names;
   readonly now: number;
+  readonly visitor: Visitor;
 }
 
-export const snapshotPage = ({ snapshot, lineage, names, now }: SnapshotModel): Html => {
+export const snapshotPage = ({ snapshot, lineage, names, now, visitor }: SnapshotModel): Html => {
   const id = snapshot.snapshot_id;
   const parent = lineage.find((entry) => entry.id === snapshot.parent_id);
   const source = parent?.kind === "snapshot" ? "snapshots" : "templates";
@@ -219,7 +221,7 @@ export const snapshotPage = ({ snapshot, lineage, names, now }: SnapshotModel): 
     </section>
     <section>
       <h2>Who uses it</h2>
-      ${lazy(`refs-${id}`, `/ui/snapshots/${id}/refs`, "Show its users")}
+      ${templateUsers(id, visitor)}
     </section>
     ${lineageTree(id, lineage, names, now)}
     <section class="split">

@@ -10,32 +10,15 @@ import {
   type TemplateInfo,
   type Unusable,
 } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { STORAGE_ACTIONS } from "../actions/storage.ts";
+import { table } from "../fragments/tables.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { count, formatSize, parseTime } from "../frame/format.ts";
+import { count, formatSize } from "../frame/format.ts";
 import { timeAgo } from "../frame/bits.ts";
 import { storageMeaning, templateName } from "../models/templates.ts";
 import type { Names } from "../models/names.ts";
-
-export const storageTable = (
-  caption: string,
-  heads: readonly string[],
-  rows: readonly Html[],
-): Html =>
-  html`<div class="tbl" role="region" aria-label="${caption}" tabindex="0">
-    <table class="rows">
-      <caption class="vh">
-        ${caption}
-      </caption>
-      <thead>
-        <tr>
-          ${join(heads.map((name) => html`<th scope="col">${name}</th>`))}
-        </tr>
-      </thead>
-      <tbody>
-        ${join(rows)}
-      </tbody>
-    </table>
-  </div>`;
 
 function withNames(largest: LargestUsers | undefined, names: Names): LargestUsers | undefined {
   const toName = ({ kind, id }: DiskUser) => {
@@ -55,12 +38,12 @@ const secondsAgo = (seconds: number, now: number): Html =>
   timeAgo(new Date(seconds * 1_000).toISOString(), now);
 
 const disks = ({ items }: StorageList, names: Names, now: number): Html =>
-  storageTable(
+  table(
     "Storage of the nodes",
     ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Largest", "Measured"],
     items.map(
       (report) =>
-        html`<tr>
+        html`<tr id="disk-${report.node_id}">
           <th scope="row"><a href="/ui/nodes/${report.node_id}">${report.node_id}</a></th>
           <td>
             ${report.mode}${storageMeaning(report) === "" ? "" : `: ${storageMeaning(report)}`}
@@ -112,7 +95,7 @@ function dataFolders({ items }: StorageList, now: number): Html {
     ),
   ];
   const heads = ["Part", ...folders.map(({ node_id }) => node_id)];
-  return section("Data folders", rows.length, () => storageTable("Data folders", heads, rows));
+  return section("Data folders", rows.length, () => table("Data folders", heads, rows));
 }
 
 const listPacks = ({ items }: StorageList) =>
@@ -121,12 +104,12 @@ const listPacks = ({ items }: StorageList) =>
 type NodePacks = ReturnType<typeof listPacks>[number];
 
 const packTotals = (all: readonly NodePacks[]): Html =>
-  storageTable(
+  table(
     "Packs of the nodes",
     ["Node", "Images", "Packs", "Without sharing", "Unused"],
     all.map(
       (packs) =>
-        html`<tr>
+        html`<tr id="packs-${packs.node_id}">
           <th scope="row"><a href="/ui/nodes/${packs.node_id}">${packs.node_id}</a></th>
           <td>${packs.images}</td>
           <td>${formatSize(packs.bytes)}</td>
@@ -159,7 +142,7 @@ function imageSections(list: StorageList, { findTemplateOf }: StorageNames): Htm
       const { template_id, project } = template ?? measured;
       const name = template === undefined ? image || artifact_id : templateName(template);
       const path = template_id ? `templates/${template_id}` : `artifacts/${artifact_id}`;
-      return html`<tr>
+      return html`<tr id="image-${node_id}-${artifact_id}">
         <th scope="row"><a href="/ui/${path}">${name}</a></th>
         <td>${project ?? (template_id === undefined ? "none" : "operator")}</td>
         <td>${node_id}</td>
@@ -169,19 +152,19 @@ function imageSections(list: StorageList, { findTemplateOf }: StorageNames): Htm
     });
   const heads = ["Image", "Owner", "Node", "Size of its files", "In no other image"];
   return html`${section("Images in packs", all.length, () => packTotals(all))}
-  ${section("Largest images, without their saved guests", rows.length, () => storageTable("Largest images", heads, rows))}`;
+  ${section("Largest images, without their saved guests", rows.length, () => table("Largest images", heads, rows))}`;
 }
 
 /** Rows of each table. */
 const LISTED = 50;
 
 const artifacts = ({ items }: GcReport, now: number): Html =>
-  storageTable(
+  table(
     "Unreferenced artifacts",
     ["Artifact", "Status", "Why", "Due", "On nodes"],
     items.slice(0, LISTED).map(
       (report) =>
-        html`<tr>
+        html`<tr id="garbage-${report.artifact_id}">
           <th scope="row">
             <a href="/ui/artifacts/${report.artifact_id}"><code>${report.artifact_id}</code></a>
           </th>
@@ -196,7 +179,7 @@ const artifacts = ({ items }: GcReport, now: number): Html =>
   );
 
 const orphans = ({ orphans: found }: GcReport, now: number): Html =>
-  storageTable(
+  table(
     "Orphan files",
     ["File", "Node", "Size", "Due"],
     found.slice(0, LISTED).map(
@@ -213,7 +196,7 @@ const orphans = ({ orphans: found }: GcReport, now: number): Html =>
   );
 
 const unusable = (found: readonly Unusable[]): Html =>
-  storageTable(
+  table(
     "Unusable data that is kept",
     ["Name", "Node", "Reason", "What to do"],
     found.slice(0, LISTED).map(
@@ -230,12 +213,12 @@ const unusable = (found: readonly Unusable[]): Html =>
 const shortName = (name: string): string => (name.length > 24 ? `${name.slice(0, 23)}…` : name);
 
 const evictions = ({ evictions: due }: GcReport): Html =>
-  storageTable(
+  table(
     "Copies to be removed for disk space",
     ["Artifact", "Node", "Size", "Why"],
     due.slice(0, LISTED).map(
       (eviction) =>
-        html`<tr>
+        html`<tr id="eviction-${eviction.node_id}-${eviction.artifact_id}">
           <th scope="row">
             <a href="/ui/artifacts/${eviction.artifact_id}"><code>${eviction.artifact_id}</code></a>
           </th>
@@ -265,7 +248,7 @@ export const storagePage = (
   list: StorageList,
   plan: GcReport,
   names: StorageNames,
-  now: number,
+  visitor: Visitor,
 ): Html =>
   html`<div class="head">
       <div>
@@ -279,21 +262,25 @@ export const storagePage = (
         </p>
       </div>
       <div class="acts">
-        <a class="btn" href="/ui/storage/collect">Collect garbage</a
-        ><a class="btn" href="/ui/storage/retention">Retention</a
+        ${plan.in_touch ? actionLink(STORAGE_ACTIONS.collect, undefined, visitor, { look: "" }) : nothing}<a
+          class="btn"
+          href="/ui/storage/retention"
+          >Retention</a
         ><a class="btn" href="/ui/usage">Usage of projects</a>
       </div>
     </div>
+    ${plan.in_touch ? nothing : html`<p class="notice warn">Nothing is removed now: ${plan.held_back}.</p>`}
     ${list.error === undefined ? nothing : html`<p class="err">${list.error}</p>`}
     ${join(
       plan.unanswered.map(
         ({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`,
       ),
     )}
-    ${disks(list, names, now)} ${dataFolders(list, now)} ${imageSections(list, names)}
-    ${planSection("Artifacts to be removed", plan.items.length, () => artifacts(plan, now))}
+    ${disks(list, names, visitor.now)} ${dataFolders(list, visitor.now)}
+    ${imageSections(list, names)}
+    ${planSection("Artifacts to be removed", plan.items.length, () => artifacts(plan, visitor.now))}
     ${planSection("Copies to be removed for disk space", plan.evictions.length, () => evictions(plan))}
-    ${planSection("Orphan files", plan.orphans.length, () => orphans(plan, now))}
+    ${planSection("Orphan files", plan.orphans.length, () => orphans(plan, visitor.now))}
     ${
       plan.unusable === undefined || plan.unusable.length === 0
         ? nothing
@@ -301,16 +288,3 @@ export const storagePage = (
             unusable(plan.unusable ?? []),
           )
     }`;
-
-/** Lists the effects for the confirmation. */
-export function collectionEffects(plan: GcReport, now: number): string[] {
-  const isDue = (text: string) => (parseTime(text) ?? Infinity) <= now;
-  const due = plan.items.filter(({ step }) => step === "release" || step === "forget");
-  const waiting = plan.items.length - due.length;
-  const files = plan.orphans.filter(({ due_at }) => isDue(due_at)).length;
-  return [
-    `${count(due.length, "artifact")} whose grace period is over and ${count(files, "orphan file")} are removed now, on all nodes.`,
-    `${count(waiting, "artifact")} stay until their grace period ends, and can be undeleted until then.`,
-    "Artifacts that a template, snapshot or job refers to stay.",
-  ];
-}

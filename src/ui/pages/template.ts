@@ -12,7 +12,8 @@ import type { LeaderView } from "../models/cluster.ts";
 import { commandBox, sharedNote } from "../frame/bits.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
 import { logView } from "../fragments/log-view.ts";
-import { lazy, onDemand } from "../fragments/why.ts";
+import { templateUsers, templateWhy } from "../fragments/why.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
 import { templateTags } from "../fragments/tag-parts.ts";
@@ -44,30 +45,34 @@ export interface TemplateModel {
   /** What the template takes on its nodes' disks. */
   readonly disk: string;
   readonly now: number;
+  readonly visitor: Visitor;
 }
 
-/** Loaded at once if there is a problem, otherwise on request. */
-function whyBlock({ template_id: id, status }: TemplateInfo, isStandalone: boolean): Html {
+/** Shown at once if there is a problem, otherwise linked. */
+function whyBlock({
+  template: { template_id: id, status },
+  isStandalone,
+  visitor,
+}: TemplateModel): Html {
   const isOff = status === "PARTIALLY_READY" || status === "FAILED";
   if (status === "READY" && isStandalone) return nothing;
-  const text = "Why is it not ready on a node?";
-  return (isOff ? lazy : onDemand)(`why-${id}`, `/ui/templates/${id}/why`, text);
+  if (isOff) return templateWhy(id, visitor);
+  return html`<p><a href="/ui/templates/${id}/why">Why is it not ready on a node?</a></p>`;
 }
 
 export const templatePage = (model: TemplateModel): Html => {
   const { template, job, log, request, leader, swarms, lineage, now } = model;
-  const base = `/ui/templates/${template.template_id}`;
   return html`${templateHead(template, job, now)}${model.isOwn ? nothing : sharedNote("template")}
     ${job === undefined ? nothing : jobProgress(job, now)} ${templateSwarm(template, job, swarms)}
     <section>
       <h2>Replicas</h2>
       ${replicaTable(template, job)}
       ${model.disk === "" ? nothing : html`<p class="sub">Disk space: ${model.disk}</p>`}
-      ${whyBlock(template, model.isStandalone)}
+      ${whyBlock(model)}
     </section>
     <section>
       <h2>Who uses it</h2>
-      ${lazy(`refs-${template.template_id}`, `${base}/refs`, "Show its users")}
+      ${templateUsers(template.template_id, model.visitor)}
     </section>
     <section>
       <h2>Tags</h2>

@@ -10,7 +10,6 @@ import {
 import { missingNodes, useMeter } from "../frame/bits.ts";
 import { formatSize } from "../frame/format.ts";
 import { join, html, nothing, type Html } from "../frame/html.ts";
-import { storageTable } from "./storage.ts";
 import { folded, paged, searchField, sortField } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
 import { table } from "../fragments/tables.ts";
@@ -34,7 +33,7 @@ export function limitsTable({ limits, used }: QuotaStatus): Html {
         ${use === undefined || typeof limit !== "number" ? nothing : useMeter(`${name} used`, use, limit)}${use === undefined ? "" : format(use)}
       </td>
     </tr>`;
-  return storageTable(
+  return table(
     "Limits",
     ["Quota", "Limit", "Used"],
     [

@@ -1,7 +1,6 @@
 import { html, type Html } from "../frame/html.ts";
 
-/** Shows one report as a page. With script, only the report itself is loaded. */
-export const reportPage = (
+export const templateWhyPage = (
   title: string,
   back: { readonly href: string; readonly name: string },
   content: Html,

@@ -12,10 +12,8 @@ import {
   type FormValues,
 } from "../frame/form.ts";
 import { shortList } from "../models/redo.ts";
-import { heldBackText } from "../models/retention.ts";
 import { confirmPage, type Confirmation } from "../pages/confirm.ts";
 import { describeFreedSpace } from "../models/template-disk.ts";
-import { collectionEffects } from "../pages/storage.ts";
 import { newTemplatePage } from "../pages/new-template.ts";
 import { findListQuery, withListQuery } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -119,7 +117,6 @@ export function registerActions(app: Hono<UiEnv>, ui: Ui): void {
   registerCreate(app, ui, submissions);
   registerTemplateActions(app, ui, submissions);
   registerJobActions(app, ui, submissions);
-  registerGcActions(app, ui, submissions);
   app.post("/settings", async (c) => {
     const form = await readForm(c);
     keepSettings(c, ui.services.nodeId, readSettings(form));
@@ -252,29 +249,6 @@ function registerJobActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<s
     act(c, submissions, async (_form, context) => {
       const job = await ui.services.jobs.cancel(c.req.param("id"), context);
       return withNotice(`/ui/jobs/${job.job_id}`, "job-cancelled");
-    }),
-  );
-}
-
-function registerGcActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services, clock } = ui;
-  app.get("/storage/collect", async (c) => {
-    const plan = await services.artifacts.collectGarbage({ dryRun: true }, callContext(c));
-    return showConfirmation(ui, c, "storage", {
-      title: "Run garbage collection now?",
-      effects: collectionEffects(plan, clock.now()),
-      action: "/ui/storage/collect",
-      verb: "Collect garbage",
-      kind: "danger",
-      command: commandLines.collect(),
-      back: "/ui/storage",
-      ...heldBackText(plan),
-    });
-  });
-  app.post("/storage/collect", (c) =>
-    act(c, submissions, async (_form, context) => {
-      await services.artifacts.collectGarbage({ dryRun: false }, context);
-      return withNotice("/ui/storage", "garbage-collected");
     }),
   );
 }

@@ -12,23 +12,23 @@ export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   const findTemplateOf = (artifact_id: string) =>
     services.templates.list({ artifact_id, kind: "template", limit: 1 }).items[0];
-  // A dry run makes every node examine its folders, so all open pages share one.
+  // A dry run makes every node examine its folders, so the updates of open pages share one.
   const readPlan = shareMeasurement(clock, MAX_PLAN_AGE_MS, () =>
     services.artifacts.collectGarbage({ dryRun: true }, { requestId: "", actor: "page" }),
   );
   app.get("/storage", async (c) => {
+    const visitor = c.get("visitor");
     // This call refuses a project's visitor, who must not get the shared plan.
     const list = await services.storage.measure({ force: false });
-    const plan = await readPlan();
+    const plan = await readPlan({ force: !visitor.isUpdate });
     const isFull = list.items.some(isDiskFull);
     return ui.show(c, {
       title: isFull ? "Nearly full: storage" : "Storage",
       tone: isFull ? "warn" : "idle",
       section: "storage",
-      path: "/ui/storage",
       jsonUrl: "/v1/storage",
       command: commandLines.storage(),
-      body: storagePage(list, plan, { ...createNames(services), findTemplateOf }, clock.now()),
+      body: storagePage(list, plan, { ...createNames(services), findTemplateOf }, visitor),
     });
   });
 }

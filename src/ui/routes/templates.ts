@@ -106,6 +106,7 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.template(template.template_id),
       refresh: job !== undefined && isActiveJob(job),
       body: templatePage({
+        visitor: c.get("visitor"),
         disk: await describeTemplateDisk(services, template.template_id),
         template,
         job,

@@ -1,52 +1,19 @@
-/**
- * Reports why something is kept or not ready, and who uses it, with the same services as the API.
- */
+/** Pages that say why an artifact is kept, and why a template or snapshot is not ready. */
 import type { Hono } from "hono";
-import { AppError, isAppError } from "../../domain/index.ts";
+import { AppError } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { artifactWhy, refTable, errorReport, templateWhy } from "../fragments/why.ts";
+import { templateWhy } from "../fragments/why.ts";
 import { redoOnNode } from "../fragments/replica-table.ts";
-import { nothing, type Html } from "../frame/html.ts";
-import type { PageView } from "../frame/layout.ts";
+import { nothing } from "../frame/html.ts";
 import { artifactPage } from "../pages/artifact.ts";
-import { reportPage, nodeWhyPage } from "../pages/why.ts";
+import { templateWhyPage, nodeWhyPage } from "../pages/why.ts";
 import { findJob, createNames } from "../models/lookups.ts";
 import { status } from "../frame/status.ts";
-import { nodeWhy, sentence } from "../models/templates.ts";
-
-interface ReportView {
-  readonly id: string;
-  readonly path: string;
-  readonly title: string;
-  readonly section: PageView["section"];
-  readonly back: { readonly href: string; readonly name: string };
-  readonly jsonUrl: string;
-  readonly command: string;
-}
-
-/** Shows the report, or the error in its place. */
-async function showReport(ui: Ui, c: UiContext, what: ReportView, load: () => Promise<Html>) {
-  let body: Html;
-  try {
-    body = await load();
-  } catch (error) {
-    if (!isAppError(error)) throw error;
-    body = errorReport(what.id, what.path, sentence(error.message));
-  }
-  return ui.show(c, {
-    title: what.title,
-    tone: "idle",
-    section: what.section,
-    path: what.path,
-    jsonUrl: what.jsonUrl,
-    command: what.command,
-    body: reportPage(what.title, what.back, body),
-  });
-}
+import { nodeWhy } from "../models/templates.ts";
 
 export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
+  const { services } = ui;
   app.get("/artifacts/:id", async (c) => {
     const found = services.artifacts.get(c.req.param("id"));
     const id = found.artifact_id;
@@ -55,102 +22,44 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
       title: `${status(artifact.status).word}: root filesystem ${id}`,
       tone: status(artifact.status).tone,
       section: "storage",
-      path: `/ui/artifacts/${id}`,
       jsonUrl: `/v1/artifacts/${id}`,
-      command: commandLines.whyArtifact(id),
-      body: artifactPage(artifact, clock.now()),
+      command: commandLines.of("artifact", "info", id),
+      body: artifactPage(artifact, c.get("visitor")),
     });
   });
-  app.get("/artifacts/:id/why", (c) => {
-    const { artifact_id: id } = services.artifacts.get(c.req.param("id"));
-    const path = `/ui/artifacts/${id}/why`;
-    const what: ReportView = {
-      id: `why-${id}`,
-      path,
-      title: "Why is it kept?",
-      section: "storage",
-      back: { href: `/ui/artifacts/${id}`, name: id },
-      jsonUrl: `/v1/artifacts/${id}/why`,
-      command: commandLines.whyArtifact(id),
-    };
-    return showReport(ui, c, what, async () =>
-      artifactWhy(await services.artifacts.explain(id), path, createNames(services), clock.now()),
-    );
+  // The API itself does not accept the page's session.
+  app.get("/artifacts/:id/packages", async (c) => {
+    const request = { route: "GET /v1/artifacts/{id}/packages", params: c.req.param() } as const;
+    return c.json(await c.get("visitor").call<object>(request));
   });
-  registerOfTemplates(app, ui);
-}
-
-/** Registers the routes for templates and for snapshots, which are stored as templates. */
-function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
-  for (const section of ["templates", "snapshots"] as const) {
-    const find = (c: UiContext, name: string) => {
-      const requested = c.req.param("id") ?? "";
-      const found =
-        section === "snapshots"
-          ? services.snapshots.get(requested)
-          : services.templates.get(requested);
-      const id = "snapshot_id" in found ? found.snapshot_id : found.template_id;
-      const href = `/ui/${section}/${id}`;
-      const label = createNames(services).template(id);
-      return { id, path: `${href}/${name}`, back: { href, name: label } };
-    };
-    app.get(`/${section}/:id/why`, async (c) => {
-      const { id, path, back } = find(c, "why");
-      const node = c.req.query("node") ?? "";
-      if (node !== "") return showNode(ui, c, { id, node, section, href: back.href });
-      const what: ReportView = {
-        id: `why-${id}`,
-        path,
-        title: "Why is it not ready on a node?",
-        section,
-        back,
-        jsonUrl: `/v1/templates/${id}/why`,
-        command: commandLines.whyTemplate(id),
-      };
-      return showReport(ui, c, what, async () =>
-        templateWhy(await services.templates.explain(id), path, createNames(services)),
-      );
-    });
-    app.get(`/${section}/:id/refs`, (c) => {
-      const { id, path, back } = find(c, "refs");
-      const what: ReportView = {
-        id: `refs-${id}`,
-        path,
-        title: "Users",
-        section,
-        back,
-        jsonUrl: `/v1/snapshots/${id}/runtime-refs`,
-        command: commandLines.whyTemplate(id),
-      };
-      return showReport(ui, c, what, async () =>
-        refTable(id, await services.refs.list(id), path, createNames(services), clock.now()),
-      );
-    });
-  }
-}
-
-/** Shows one node's state of a template or snapshot. */
-async function showNode(
-  ui: Ui,
-  c: UiContext,
-  of: { id: string; node: string; section: "templates" | "snapshots"; href: string },
-): Promise<Response> {
-  const { id, node, section, href } = of;
-  const why = (await ui.services.templates.explain(id)).nodes.find(
-    (other) => other.node_id === node,
+  app.get("/templates/:id/why", (c) =>
+    showWhy(ui, c, "templates", services.templates.get(c.req.param("id")).template_id),
   );
-  if (why === undefined) throw new AppError("node_not_found", `there is no node ${node}`);
-  const title = why.ready ? `It is ready on ${node}` : `Why is it not ready on ${node}?`;
-  const job = findJob(ui.services, ui.services.templates.get(id).job_id);
-  const redo = why.ready || section === "snapshots" ? nothing : redoOnNode(id, node, job);
-  return ui.show(c, {
-    title,
-    tone: why.ready ? "ok" : "warn",
+  app.get("/snapshots/:id/why", (c) =>
+    showWhy(ui, c, "snapshots", services.snapshots.get(c.req.param("id")).snapshot_id),
+  );
+}
+
+/** Reports on all nodes, or on the node that the address names. */
+async function showWhy(ui: Ui, c: UiContext, section: "templates" | "snapshots", id: string) {
+  const { services } = ui;
+  const [href, node = ""] = [`/ui/${section}/${id}`, c.req.query("node")];
+  const view = {
     section,
-    path: `${href}/why?${new URLSearchParams({ node }).toString()}`,
     jsonUrl: `/v1/templates/${id}/why`,
     command: commandLines.whyTemplate(id),
-    body: nodeWhyPage(title, nodeWhy(why), href, redo),
-  });
+  };
+  if (node === "") {
+    const title = "Why is it not ready on a node?";
+    const back = { href, name: createNames(services).template(id) };
+    const body = templateWhyPage(title, back, templateWhy(id, c.get("visitor")));
+    return ui.show(c, { ...view, title, tone: "idle", body });
+  }
+  const why = (await services.templates.explain(id)).nodes.find(({ node_id }) => node_id === node);
+  if (why === undefined) throw new AppError("node_not_found", `there is no node ${node}`);
+  const title = why.ready ? `It is ready on ${node}` : `Why is it not ready on ${node}?`;
+  const job = findJob(services, services.templates.get(id).job_id);
+  const redo = why.ready || section === "snapshots" ? nothing : redoOnNode(id, node, job);
+  const body = nodeWhyPage(title, nodeWhy(why), href, redo);
+  return ui.show(c, { ...view, title, tone: why.ready ? "ok" : "warn", body });
 }

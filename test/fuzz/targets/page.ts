@@ -8,7 +8,7 @@ const QUERIES = {
   templates: "status=READY&text=web&label=a%3Db&limit=2",
   sandboxes: "status=RUNNING&limit=2",
   audit: "since=2026-01-02T03:04:05Z&limit=2",
-  "storage/retention": "keep_last=2&unused_days=30",
+  "storage/retention": "keep_last=2&unused_ttl=30",
 };
 const FIELDS = "application/x-www-form-urlencoded";
 

@@ -23,7 +23,6 @@ const PATHS = [
   `/ui/templates/${tplId("a")}/redo/confirm?redo_mode=FAILED_ONLY`,
   `/ui/templates/${tplId("c")}/why`,
   `/ui/templates/${tplId("c")}/why?node=node-b`,
-  `/ui/templates/${tplId("a")}/refs`,
   ...["rename", "labels", "protect", "unprotect"].map(
     (verb) => `/ui/templates/${tplId("a")}/${verb}`,
   ),
@@ -53,13 +52,12 @@ const PATHS = [
     "secrets/key/delete",
   ].map((path) => `/ui/${path}`),
   "/ui/storage/retention",
-  "/ui/storage/retention?keep_last=0&unused_days=x",
+  "/ui/storage/retention?keep_last=0&unused_ttl=x",
   "/ui/storage/retention/apply?keep_last=2",
   "/ui/artifacts/rfs-1",
-  "/ui/artifacts/rfs-1/why",
   "/ui/snapshots",
   "/ui/snapshots?status=DELETING",
-  ...["", "/rollback", "/delete", "/refs", "/why"].map((rest) => `/ui/snapshots/${SNAP}${rest}`),
+  ...["", "/rollback", "/delete", "/why"].map((rest) => `/ui/snapshots/${SNAP}${rest}`),
   "/ui/sandboxes/sb-4c1f/snapshot",
   "/ui/jobs",
   ...[BUILDING_JOB, FAILED_JOB, READY_JOB].map((id) => `/ui/jobs/${id}`),
@@ -261,8 +259,8 @@ describe("forms", () => {
     const requested = ["collectGarbage", { dryRun: true }];
     const { send, service } = await post({}, {}, "/ui/storage/collect");
     expect(calls(service)).toEqual([requested]);
-    expect((await send()).headers.get("location")).toBe("/ui/storage?notice=garbage-collected");
-    expect(calls(service)).toEqual([requested, ["collectGarbage", { dryRun: false }]]);
+    expect((await send()).headers.get("location")).toBe("/ui/storage");
+    expect(calls(service).at(-1)).toEqual(["collectGarbage", { dryRun: false }]);
     const forged = await post({ csrf_token: "0".repeat(32) }, {}, "/ui/storage/collect");
     expect((await forged.send()).status).toBe(403);
     expect(calls(forged.service)).toEqual([requested]);

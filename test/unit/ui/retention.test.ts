@@ -8,13 +8,11 @@ import {
   duesText,
   fateText,
   nodeRules,
-  readRetention,
   reasonText,
   retentionEffects,
   ruleText,
 } from "../../../src/ui/models/retention.ts";
-import { retentionPage } from "../../../src/ui/pages/retention.ts";
-import { aRetentionReport } from "../../support/fake-http-service.ts";
+import { aGcReport, aRetentionReport } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
 import { createUiApp } from "../../support/ui-site.ts";
 
@@ -72,15 +70,6 @@ describe("the texts", () => {
       "1 template will be deleted: web tpl-old. This cannot be undone.",
     );
   });
-
-  test("accept only numbers from the address", () => {
-    expect(readRetention({ keepLast: "2", unusedDays: "30" })).toEqual({
-      keep_last: 2,
-      unused_ttl_ms: 30 * DAY,
-    });
-    expect(readRetention({ keepLast: "-1", unusedDays: "x" })).toEqual({});
-    expect(readRetention({ keepLast: "9999999", unusedDays: "" })).toEqual({ keep_last: 1_000 });
-  });
 });
 
 describe("the page", () => {
@@ -98,29 +87,51 @@ describe("the page", () => {
   test("shows of hundreds of templates first those that it would delete", async () => {
     const [old, kept] = aRetentionReport().items;
     const report = aRetentionReport({ items: [...Array.from({ length: 300 }, () => kept!), old!] });
-    const form = { keepLast: "", unusedDays: "" };
-    const model = { nodes: [], inForce: report.policy, report, form, isTried: false, now: 0 };
-    const page = String(
-      await retentionPage({ ...model, names: { sandbox: String, template: String } }),
-    );
+    const { app } = createUiApp("full", undefined, () => ({
+      retention: { apply: async () => report },
+    }));
+    const page = await (await app.request("/ui/storage/retention", HTML)).text();
     expect(page).toContain(">tpl-old<");
     expect(page.match(/>tpl-kept</g)).toHaveLength(249);
     expect(page).toContain("and 51 more");
   });
 
-  test("deletes after the confirmation, with the numbers that were tried", async () => {
-    const { app, service } = createUiApp();
-    const form = await openForm(app, "/ui/storage/retention/apply?keep_last=2&unused_days=30");
-    expect(form.markup).toContain("retention --keep-last 2 --unused-ttl 720h");
-    const policy = { keep_last: 2, unused_ttl_ms: 30 * DAY };
+  test("names the errors of a tried rule, and offers no deletion by another rule", async () => {
+    const { app } = createUiApp();
+    const page = await (
+      await app.request("/ui/storage/retention?keep_last=-1&unused_ttl=30", HTML)
+    ).text();
+    expect(page).toMatch(/must be a whole number[^]*must be a duration with its unit/i);
+    expect(page).not.toContain("/retention/apply");
+  });
+
+  test("offers no deletion while the node is not in sync", async () => {
+    const held = { in_touch: false, held_back: "there is no quorum" };
+    const { app } = createUiApp("full", undefined, () => ({
+      retention: { apply: async () => aRetentionReport(held) },
+      artifacts: { collectGarbage: async () => aGcReport(held) },
+    }));
+    for (const [path, form] of [
+      ["/ui/storage/retention", "/apply"],
+      ["/ui/storage", "/collect"],
+    ] as const) {
+      const page = await (await app.request(path, HTML)).text();
+      expect(page).toContain(held.held_back);
+      expect(page).not.toContain(path + form);
+      await expect(openForm(app, path + form)).rejects.toThrow("no form");
+    }
+  });
+
+  test("a deletion that fails stays in the form, with its reason and the rule", async () => {
+    const [old] = aRetentionReport().items;
+    const report = aRetentionReport({ items: [{ ...old!, error: "tpl-old is in use" }] });
+    const { app } = createUiApp("full", undefined, () => ({
+      retention: { apply: async () => report },
+    }));
+    const form = await openForm(app, "/ui/storage/retention/apply");
     expect((await form.send({ csrf_token: "0".repeat(32) })).status).toBe(403);
-    const response = await form.send();
-    expect(response.headers.get("location")).toBe(
-      "/ui/storage/retention?notice=retention-partly-applied",
-    );
-    expect(service.calls.map(({ argument }) => argument)).toEqual([
-      { dryRun: true, policy },
-      { dryRun: false, policy },
-    ]);
+    const response = await form.send({ unused_ttl: "30d" });
+    expect(response.status).toBe(409);
+    expect(await response.text()).toMatch(/1 deletion failed: tpl-old is in use[^]*value="30d"/);
   });
 });

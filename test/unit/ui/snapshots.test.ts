@@ -78,7 +78,7 @@ describe("the list", () => {
 describe("one snapshot", () => {
   test("shows its origin, its users, and the tree of its relatives", async () => {
     const markup = await fetchPage(`/ui/snapshots/${SNAP}`);
-    expect(markup).toMatch(new RegExp(`hx-get="/ui/snapshots/${SNAP}/refs"`));
+    expect(markup).toContain(`id="refs-${SNAP}"`);
     const tree = /<section class="lineage"[\s\S]*?<\/section>/.exec(markup)?.[0] ?? "";
     expect(tree).toContain(`href="/ui/templates/${tplId("a")}"`);
     expect(tree).toMatch(/<b aria-current="true">before-upgrade<\/b>[\s\S]*<ul>[\s\S]*too-large/);

@@ -2,20 +2,9 @@
 import type { Hono } from "hono";
 import { expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
-import { artifactWhy } from "../../../src/ui/fragments/why.ts";
-import { createUi } from "../../../src/ui/index.ts";
 import { nodeWhy, notReady } from "../../../src/ui/models/templates.ts";
-import { realClock } from "../../../src/system/clock.ts";
-import { realRandom } from "../../../src/system/random.ts";
-import { aTemplate, aTemplateWhy, aWhy, withMethods } from "../../support/fake-http-service.ts";
-import {
-  createUiApp,
-  bundleFiles,
-  openToAll,
-  sandboxDeps,
-  silentLog,
-  tplId,
-} from "../../support/ui-site.ts";
+import { aTemplate, aTemplateWhy, aWhy } from "../../support/fake-http-service.ts";
+import { createUiApp, tplId } from "../../support/ui-site.ts";
 
 const HTML = { headers: { accept: "text/html" } };
 /** Returns the text of a page without its tags. */
@@ -27,12 +16,12 @@ async function readText(app: Pick<Hono, "request">, path: string): Promise<strin
 
 test("an artifact names its references and the nodes that have it", async () => {
   const { app } = createUiApp();
-  const text = await readText(app, "/ui/artifacts/rfs-1/why");
+  const text = await readText(app, "/ui/artifacts/rfs-1");
   expect(text).toContain("It is still here: used: 1 reference.");
   expect(text).toMatch(/template tpl-1 Ready made from it/);
   expect(text).toMatch(/node-a complete tpl-1 1: sb-1/);
-  const page = await (await app.request("/ui/artifacts/rfs-1", HTML)).text();
-  expect(page).toMatch(/id="why-rfs-1"\s+hx-get="\/ui\/artifacts\/rfs-1\/why"/);
+  const packages = await app.request("/ui/artifacts/rfs-1/packages");
+  expect(await packages.json()).toMatchObject({ spdxVersion: "SPDX-2.3" });
   expect((await app.request("/ui/artifacts/none", HTML)).status).toBe(404);
 });
 
@@ -41,8 +30,10 @@ test("an artifact with hundreds of users names the first ones and counts the res
   const ids = Array.from({ length: 300 }, (_, at) => `tpl-${at}`);
   const references = ids.map((id) => ({ ...why.references[0]!, id }));
   const nodes = [{ ...why.nodes[0]!, replicas: ids }];
-  const names = { sandbox: String, template: String };
-  const markup = String(await artifactWhy({ ...why, references, nodes }, "/", names, 0));
+  const { app } = createUiApp("full", undefined, () => ({
+    artifacts: { explain: async () => ({ ...why, references, nodes }) },
+  }));
+  const markup = await (await app.request("/ui/artifacts/rfs-1", HTML)).text();
   expect(markup).toContain(">tpl-99<");
   expect(markup).not.toContain(">tpl-100<");
   expect(markup.match(/and \d+ more/g)).toEqual(["and 200 more", "and 280 more"]);
@@ -63,19 +54,17 @@ test("a template says where it is not ready, why, and what prevents its deletion
 
 test("the users of a template are listed with node, status and generation", async () => {
   const { app } = createUiApp();
-  const text = await readText(app, `/ui/templates/${tplId("a")}/refs`);
-  expect(text).toContain("1 sandbox runs on it.");
+  const text = await readText(app, `/ui/templates/${tplId("a")}`);
+  expect(text).toContain("1 sandbox uses it, whether running, paused or stopped.");
   expect(text).toMatch(/sb-4c1f node-a Active memory_backing, reported by this daemon 3 1 min ago/);
-  expect(await readText(app, `/ui/templates/${tplId("c")}/refs`)).toContain("No sandbox uses it.");
+  expect(await readText(app, `/ui/templates/${tplId("c")}`)).toContain("No sandbox uses it.");
 });
 
 test("nodes that do not respond are named, and an error replaces the report", async () => {
-  const { service } = createUiApp();
-  const refs = service.refs.slice(0, 1);
-  const services = withMethods(service.services, {
+  const { app } = createUiApp("full", undefined, (service) => ({
     refs: {
       list: async () => ({
-        items: refs,
+        items: service.refs.slice(0, 1),
         count: 6_000,
         unanswered: [{ node_id: "node-x", reason: "no response within 5 s" }],
       }),
@@ -85,23 +74,15 @@ test("nodes that do not respond are named, and an error replaces the report", as
         throw new AppError("template_not_found", "template x is still being created by its job");
       },
     },
-  });
-  const app = createUi({
-    ...sandboxDeps({ services }),
-    services,
-    signIns: openToAll,
-    bundleFiles,
-    version: "1",
-    clock: realClock,
-    random: realRandom,
-    log: silentLog,
-  });
-  const text = await readText(app, `/templates/${tplId("a")}/refs`);
-  expect(text).toContain("6000 sandboxes run on it; the first 1 are shown.");
+  }));
+  const text = await readText(app, `/ui/templates/${tplId("a")}`);
+  expect(text).toContain(
+    "6000 sandboxes use it, whether running, paused or stopped; the first 1 are shown.",
+  );
   expect(text).toContain(
     "No response from node-x: no response within 5 s. Its references still count.",
   );
-  const refused = await app.request(`/templates/${tplId("a")}/why`, HTML);
+  const refused = await app.request(`/ui/templates/${tplId("a")}/why`, HTML);
   expect(refused.status).toBe(200);
   expect(await refused.text()).toContain("Template x is still being created by its job.");
 });
