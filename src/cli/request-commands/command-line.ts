@@ -73,6 +73,8 @@ function readFields({ query = {}, body = {} }: ApiRequest): Fields | undefined {
 function spellRun({ command, isImage }: DetachedRun, { template_id, ...fields }: Fields) {
   const source = typeof template_id === "string" ? template_id : refuse();
   if (source.startsWith("-") || absoluteReference(source) !== source) refuse();
+  // There, `run` takes two dashes for the end of its own options.
+  if (command[0] === "--") refuse();
   const forImage = isImage ? [...(command.length === 0 ? ["-i"] : []), "-P"] : [];
   return [
     "run",

@@ -29,7 +29,7 @@ export const isObject = (value: unknown): value is Fields =>
 
 /** Stands for a required input that is still empty. */
 const isPlaceholder = (value: unknown): value is string =>
-  typeof value === "string" && /^[A-Z][A-Z_=]*$/.test(value);
+  typeof value === "string" && /^[A-Z][A-Z\d_=]*$/.test(value);
 
 const asText = (value: unknown): string =>
   typeof value === "string" || typeof value === "number" ? String(value) : refuse();

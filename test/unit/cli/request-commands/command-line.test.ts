@@ -29,6 +29,7 @@ const SECRET = `whsec_${"c2VjcmV0".repeat(4)}`;
 const ODD = `it's "a $b" \\ *`;
 const GIB = 1024 ** 3;
 
+const FOUND = { template_id: "web" };
 const changes: { method: string; url: string; body: string }[] = [];
 /** Refuses each change, which ends the command, and answers the lookups before it. */
 const server = createServer((request, response) => {
@@ -37,7 +38,7 @@ const server = createServer((request, response) => {
     const isChange = method !== "GET" || url.endsWith("/export");
     if (isChange) changes.push({ method, url, body });
     response.writeHead(isChange ? 409 : 200, { "content-type": "application/json" });
-    response.end(JSON.stringify(isChange ? { code: "wrong_status", detail: "recorded" } : {}));
+    response.end(JSON.stringify(isChange ? { code: "wrong_status", detail: "recorded" } : FOUND));
   });
 });
 let folder = "";
@@ -262,6 +263,7 @@ const REQUESTS: ApiRequest[] = [
 
   post("POST /v1/projects", { name: "acme" }),
   project({}),
+  project({ max_memory_mib: 0 }),
   project({ max_memory_mib: 512, max_disk_bytes: 0, max_sandboxes: 0, max_paused_s: 2_592_000 }),
   project({ image_paths: ["/my images", "/b"], private_addresses: [], registry_logins: [] }),
   project({ network: { replace: true, deny_out: ["10.0.0.0/8"] }, sleep_after_s: 0 }),
@@ -295,6 +297,10 @@ test.for<[given: ApiRequest, sent: ApiRequest]>([
   [run({ env: {}, volumes: [], network: {}, boot: false }), run()],
   [secret({ replace_rules: true }), secret({ rules: [], replace_rules: true })],
   [secret({ rules: [] }), secret({ rules: [], replace_rules: true })],
+  [
+    { ...run({ env: { A: "-b" } }), run: { command: ["ls", "--name", ODD], isImage: false } },
+    run({ env: { A: "-b" }, idle: true }),
+  ],
   [redo({ redo_mode: "ALL" }), redo({})],
   [redo({ redo_mode: "NODES", distribution_scope: ["n1"] }), redo({ distribution_scope: ["n1"] })],
   [redo({ redo_mode: "FAILED_ONLY" }), redo({ failed_only: true })],
@@ -395,6 +401,7 @@ test.for<ApiRequest>([
   post("PUT /v1/templates/{id}/labels", { labels: {}, replace: true }),
   run({ main: { command: ["true"] } }),
   run({ main: { user: "me" } }),
+  { ...run(), run: { command: ["--", "ls"], isImage: false } },
   run({ labels: { "a=b": "c" } }),
   run({ env: { A: null } }),
   run({ memory: "much" }),
@@ -414,7 +421,6 @@ test.for<ApiRequest>([
   post("PUT /v1/webhooks/{name}"),
   post("PUT /v1/webhooks/{name}", { events: [] }),
   project({ registry_logins: ["none"] }),
-  project({ max_memory_mib: 0 }),
   post("POST /v1/tokens", { name: "ci" }),
   post("POST /v1/tokens", { role: "owner" }),
   post("POST /v1/nodes/{id}/drain", { drained: false, move: true }),
