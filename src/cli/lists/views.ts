@@ -10,6 +10,7 @@ import {
   splitLocalImage,
   toImageTitle,
   describeStatus,
+  sandboxState,
 } from "../../domain/core.ts";
 import type {
   JobInfo,
@@ -56,11 +57,6 @@ const namePatterns = new NamePatterns();
 /** As in docker, the filter is a regular expression, in which a name may begin with a slash. */
 const hasName = (name: string | undefined, typed: string): boolean =>
   name !== undefined && namePatterns.test(typed.replace(/^(\^?)\/\??(?=.)/, "$1"), name);
-
-function sandboxState(sandbox: SandboxInfo): string {
-  if (sandbox.unreachable === true) return "UNREACHABLE";
-  return sandbox.asleep_since === undefined ? sandbox.status : "ASLEEP";
-}
 
 /** As a shell reports it. Undefined unless the sandbox has ended with its command. */
 const exitCode = ({ end }: SandboxInfo): number | undefined =>

@@ -116,6 +116,7 @@ function registerCreate(group: Command, context: CliContext): void {
           // Its copies may take longer than the usual limit for a response.
           silenceMs: 0,
         });
+        if (done.warning !== undefined) context.io.err(`warning: ${done.warning}\n`);
         context.io.out(flags.json === true ? json(done) : operationText(done));
       }),
     );

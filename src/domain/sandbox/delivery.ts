@@ -118,12 +118,19 @@ export function assertDeliverable(snapshot: TemplateRecord | undefined): Templat
   if (snapshot?.kind !== "snapshot") {
     throw new AppError("snapshot_not_found", "there is no such snapshot");
   }
-  const { template_id: id, status } = snapshot;
+  assertDeliverableStatus(snapshot);
+  return snapshot;
+}
+
+/** @throws AppError snapshot_deleting, wrong_status */
+export function assertDeliverableStatus({
+  template_id: id,
+  status,
+}: Record<"template_id" | "status", string>): void {
   if (status === "DELETING") throw new AppError("snapshot_deleting", `${id} is being deleted`);
   if (status !== "READY" && status !== "PARTIALLY_READY") {
     throw new AppError("wrong_status", `snapshot ${id} is ${status}, not READY`);
   }
-  return snapshot;
 }
 
 type Bound = Parameters<typeof misfit>[0];

@@ -11,7 +11,12 @@ import { refuseEvent, toSandboxModel } from "./state.ts";
 import { assertBootConfirmed } from "./unconfirmed-boot.ts";
 
 /** Also accepts a sleeping sandbox. @throws AppError wrong_status */
-export function assertRunning({ sandbox_id, status, end, pause_reason }: SandboxInfo): void {
+export function assertRunning({
+  sandbox_id,
+  status,
+  end,
+  pause_reason,
+}: Pick<SandboxInfo, "sandbox_id" | "status" | "end" | "pause_reason">): void {
   if (status === "RUNNING") return;
   const advice = { PAUSED: ": resume it first", STOPPED: ": start it first" }[status as string];
   const what = `sandbox ${sandbox_id} is ${status}, not RUNNING${advice ?? ""}`;
@@ -19,6 +24,10 @@ export function assertRunning({ sandbox_id, status, end, pause_reason }: Sandbox
   const why = isByNode ? endText(end) : pause_reason;
   throw new AppError("wrong_status", why === undefined ? what : `${what}; ${why}`);
 }
+
+/** A boot takes too long for a waiting request, and would not bring back the processes. */
+export const resumesOnUse = ({ auto_resume, shutdown_pause, pause_mode }: SandboxInfo): boolean =>
+  (auto_resume === true || shutdown_pause !== undefined) && pause_mode !== "filesystem";
 
 /** @throws AppError wrong_status, sandbox_unavailable */
 export function assertResumable(info: SandboxInfo): void {

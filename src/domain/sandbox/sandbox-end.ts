@@ -13,12 +13,22 @@ const END_TEXTS = {
 } as const satisfies Record<SandboxEnd["reason"], string>;
 
 /** Says why a sandbox ended, for people: "its command ended with code 7". */
-export function endText({ reason, exit_code: code, signal, detail, exceeded }: SandboxEnd): string {
+export function endText(end: SandboxEnd): string {
+  const { reason, exit_code: code, signal, detail, exceeded } = end;
   if (exceeded !== undefined && detail !== undefined) return detail;
+  if (end.by_stop === true) return "it was stopped";
   const how =
     signal !== undefined ? ` by signal ${signal}` : code !== undefined ? ` with code ${code}` : "";
   const more = detail === undefined ? "" : `: ${detail}`;
   return `${END_TEXTS[reason]}${reason === "exited" ? how : ""}${more}`;
+}
+
+/** The status for people. The last known status of an unreachable sandbox would mislead. */
+export function sandboxState(
+  sandbox: Pick<SandboxInfo, "status" | "unreachable" | "asleep_since">,
+) {
+  if (sandbox.unreachable === true) return "UNREACHABLE";
+  return sandbox.asleep_since === undefined ? sandbox.status : "ASLEEP";
 }
 
 /**

@@ -126,6 +126,7 @@ export const snapshotOperationSchema = z.object({
    */
   nodes: z.array(text).optional(),
   skipped: z.array(z.object({ node_id: text, reason: text })).optional(),
+  warning: text.optional().describe("present if another snapshot has the new snapshot's name"),
 });
 export type SnapshotOperation = z.infer<typeof snapshotOperationSchema>;
 
@@ -286,6 +287,20 @@ export function assertNoOther(jobs: Iterable<JobRecord>, wanted: JobRecord): voi
   }
 }
 
+/** @throws AppError snapshot_deleting, wrong_status */
+export function assertRestorable({
+  template_id: id,
+  status,
+}: Record<"template_id" | "status", string>): void {
+  if (status === "DELETING") throw new AppError("snapshot_deleting", `${id} is being deleted`);
+  if (status !== "READY") {
+    throw new AppError("wrong_status", `snapshot ${id} is ${status}, not READY`);
+  }
+}
+
+export const sharedNameText = (name: string): string =>
+  `another snapshot has the name ${JSON.stringify(name)}, so commands need the id of each until the other is renamed or deleted`;
+
 /**
  * Checks that the sandbox may return to the snapshot: it must be the sandbox's own, with its files
  * on the sandbox's node.
@@ -300,11 +315,8 @@ export function assertMayRollback(
   if (snapshot?.kind !== "snapshot") {
     throw new AppError("snapshot_not_found", "there is no such snapshot");
   }
-  const { template_id: id, status } = snapshot;
-  if (status === "DELETING") throw new AppError("snapshot_deleting", `${id} is being deleted`);
-  if (status !== "READY") {
-    throw new AppError("wrong_status", `snapshot ${id} is ${status}, not READY`);
-  }
+  const { template_id: id } = snapshot;
+  assertRestorable(snapshot);
   if (snapshot.origin_sandbox_id !== sandbox.sandbox_id) {
     throw new AppError(
       "snapshot_foreign",

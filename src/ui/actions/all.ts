@@ -6,6 +6,7 @@ import { NODE_ACTIONS } from "./nodes.ts";
 import { FILE_ACTIONS } from "./files.ts";
 import { RUN_ACTIONS } from "./run.ts";
 import { SANDBOX_ACTIONS } from "./sandboxes.ts";
+import { SNAPSHOT_ACTIONS } from "./snapshots.ts";
 import { SECRET_ACTIONS } from "./secrets.ts";
 import { STORAGE_ACTIONS } from "./storage.ts";
 
@@ -15,6 +16,7 @@ const AREAS: readonly Readonly<Record<string, Action>>[] = [
   NODE_ACTIONS,
   RUN_ACTIONS,
   SANDBOX_ACTIONS,
+  SNAPSHOT_ACTIONS,
   SECRET_ACTIONS,
   STORAGE_ACTIONS,
   FILE_ACTIONS,

@@ -1,5 +1,11 @@
 /** Tells a sandbox that has failed from one that has finished or was stopped. Pure. */
-import { type SandboxEnd, type SandboxInfo, endText, toExitCode } from "../../domain/index.ts";
+import {
+  type SandboxEnd,
+  type SandboxInfo,
+  endText,
+  toExitCode,
+  sandboxState,
+} from "../../domain/index.ts";
 import { type Status, sandboxStatus, status } from "../frame/status.ts";
 
 type Judged = Pick<
@@ -7,16 +13,13 @@ type Judged = Pick<
   "status" | "end" | "main" | "restart_error" | "unreachable" | "asleep_since"
 >;
 
-/**
- * The exit codes after SIGINT, SIGKILL and SIGTERM. A sandbox does not record that its stop was
- * requested, but Ctrl-C, `stop` and `kill` end its command by these signals.
- */
+/** The exit codes after SIGINT, SIGKILL and SIGTERM, by which Ctrl-C and `kill` end a command. */
 const STOP_CODES: readonly number[] = [130, 137, 143];
 
 function isFailure(end: SandboxEnd, isDeleted: boolean): boolean {
   switch (end.reason) {
     case "exited":
-      return toExitCode(end) !== 0 && !STOP_CODES.includes(toExitCode(end));
+      return end.by_stop !== true && toExitCode(end) !== 0 && !STOP_CODES.includes(toExitCode(end));
     case "killed":
       // A deletion on request has this reason too.
       return !isDeleted || end.exceeded !== undefined;
@@ -33,7 +36,7 @@ function isFailure(end: SandboxEnd, isDeleted: boolean): boolean {
 /** Like `endText`, but begins with what differs, because a row may cut the text. */
 export function shortEndText(end: SandboxEnd): string {
   const { reason, exit_code, signal, detail } = end;
-  if (reason !== "exited" || detail !== undefined) return endText(end);
+  if (reason !== "exited" || detail !== undefined || end.by_stop === true) return endText(end);
   if (signal !== undefined) return `signal ${signal}`;
   return exit_code === undefined ? endText(end) : `exit code ${exit_code}`;
 }
@@ -46,11 +49,11 @@ export function findFailure({ status: state, end, main, restart_error }: Judged)
   return end !== undefined && isFailure(end, state === "DELETED") ? shortEndText(end) : undefined;
 }
 
-/** The status for people. The last known status of an unreachable sandbox would mislead. */
+/** The command line's status, which also marks a command that has failed or is unhealthy. */
 export function shownStatus(box: Judged): Status {
-  if (box.unreachable === true) return status("UNREACHABLE");
-  if (findFailure(box) !== undefined) return status("FAILED");
-  if (box.asleep_since !== undefined) return status("ASLEEP");
-  const isUnhealthy = box.status === "RUNNING" && box.main?.health === "unhealthy";
-  return isUnhealthy ? status("UNHEALTHY") : sandboxStatus(box.status);
+  const state = sandboxState(box);
+  if (state === "UNREACHABLE" || state === "ASLEEP") return status(state);
+  if (state === "STOPPED" && findFailure(box) !== undefined) return status("FAILED");
+  const isUnhealthy = state === "RUNNING" && box.main?.health === "unhealthy";
+  return isUnhealthy ? status("UNHEALTHY") : sandboxStatus(state);
 }

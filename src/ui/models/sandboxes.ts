@@ -53,7 +53,10 @@ export function deletionText(box: SandboxInfo): string | undefined {
 
 /** Summarises the sandbox's state, with the reason of its end. */
 export function sandboxSentence(box: SandboxInfo): string {
-  if (box.end !== undefined) return sentence(endText(box.end));
+  if (box.unreachable === true)
+    return `Its node ${box.node_id} does not respond. The sandbox was ${box.status.toLowerCase()} when that node was last heard of.`;
+  if (box.end !== undefined)
+    return `${box.status === "DELETED" ? "Deleted. " : ""}${sentence(endText(box.end))}`;
   const where = `on ${box.node_id}`;
   if (box.status === "STARTING") return `Being started ${where}.`;
   if (box.status === "PAUSED") {
@@ -168,11 +171,11 @@ export interface SandboxQuery {
 
 /**
  * Reads the filter from the address.
- * @param findTemplateId gives the id of a template by its name
+ * @param findTemplateId gives the id of a template by its name; undefined if it has no such name
  */
 export function readSandboxQuery(
   query: (name: string) => string | undefined,
-  findTemplateId: (template: string) => string,
+  findTemplateId: (template: string) => string | undefined,
 ): SandboxQuery {
   const word = (name: string): string => (query(name) ?? "").trim().slice(0, 4_400);
   const [label, template, next] = [word("label"), word("template"), word("next_token")];
@@ -180,6 +183,7 @@ export function readSandboxQuery(
   const status = SANDBOX_STATUSES.find((status) => status === word("status").toUpperCase()) ?? "";
   const all = word("all") !== "" || status === "DELETED";
   const text = word("text");
+  const templateId = template === "" ? undefined : findTemplateId(template);
   return {
     text,
     status,
@@ -196,7 +200,7 @@ export function readSandboxQuery(
       count_up_to: MAX_COUNTED,
       ...(status === "" ? {} : { statuses: [status] }),
       ...(label === "" ? {} : { labels: [label] }),
-      ...(template === "" ? {} : { template: findTemplateId(template) }),
+      ...(templateId === undefined ? {} : { template: templateId }),
       ...(node === "" ? {} : { node }),
       ...(project === "" ? {} : { project }),
       ...(next === "" ? {} : { next_token: next }),

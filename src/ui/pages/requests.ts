@@ -69,7 +69,7 @@ export function requestsPage(box: SandboxInfo, list: RequestList, now: number): 
   const action = sandboxPath(box.sandbox_id, "/requests");
   const head = pageHead({
     title: `Requests of ${sandboxName(box)}`,
-    lead: "Its latest requests to hosts with a secret or an HTTP rule.",
+    lead: "Its latest requests to hosts with a secret or an HTTP rule. Reload the page for newer requests.",
     crumb: { href: sandboxPath(box.sandbox_id), text: sandboxName(box) },
   });
   if (OUTCOMES.every((outcome) => list.counts[outcome] === 0))

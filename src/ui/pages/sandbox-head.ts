@@ -7,6 +7,7 @@ import { findObstacle } from "../models/sandbox-obstacles.ts";
 import { sandboxName, sandboxPath, sandboxSentence } from "../models/sandboxes.ts";
 import { actionLink } from "../actions/action.ts";
 import { SANDBOX_ACTIONS } from "../actions/sandboxes.ts";
+import { SNAPSHOT_ACTIONS } from "../actions/snapshots.ts";
 import type { Visitor } from "../frame/visitor.ts";
 
 export interface SandboxHead {
@@ -21,7 +22,11 @@ export const sandboxTitle = (box: SandboxInfo): string =>
   `${shownStatus(box).word}: ${sandboxName(box)}`;
 
 const actions = ({ box, visitor }: SandboxHead): Html =>
-  join(Object.values(SANDBOX_ACTIONS).map((action) => actionLink(action, box, visitor)));
+  join(
+    [SNAPSHOT_ACTIONS.take, ...Object.values(SANDBOX_ACTIONS)].map((action) =>
+      actionLink<SandboxInfo>(action, box, visitor),
+    ),
+  );
 
 /**
  * The style sheet shows the part that the address names, so a terminal outlasts a change of tabs.

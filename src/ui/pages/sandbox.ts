@@ -12,6 +12,7 @@ import {
   qualifiedName,
   restartText,
   toSecretVariable,
+  shellWord,
 } from "../../domain/index.ts";
 import { formatDuration, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
@@ -81,6 +82,12 @@ const portList = (box: SandboxInfo, visit: Visit): Html =>
     ),
   );
 
+function commandText({ box, config }: SandboxModel): Html | string | undefined {
+  const words = config?.main?.command.map(shellWord).join(" ");
+  const state = box.main?.pending === true ? "not started yet" : undefined;
+  return words === undefined ? state : html`<code>${words}</code>${state && `, ${state}`}`;
+}
+
 const sandboxFacts = (model: SandboxModel): Html => {
   const { box, names, visit, now } = model;
   const compose = readCompose(box);
@@ -104,6 +111,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         box.forked_from &&
           html`<a href="${sandboxPath(box.forked_from)}">${names.sandbox(box.forked_from)}</a>`,
       ],
+      ["Command", commandText(model)],
       ["Project", box.project && html`<a href="/ui/projects/${box.project}">${box.project}</a>`],
       ["Compose project", compose && html`<a href="${compose.href}">${compose.project}</a>`],
       ["Service", compose?.service],
@@ -140,7 +148,6 @@ const sandboxFacts = (model: SandboxModel): Html => {
         box.sleep_after_s ? `after ${durationText(box.sleep_after_s)} without use` : undefined,
       ],
       ["Fell asleep", box.asleep_since && timeAgo(box.asleep_since, now)],
-      ["Command", box.main?.pending === true ? "not started yet" : undefined],
       ["Could not start", box.main?.error?.detail],
       ["Health", isMainRunning(box) ? box.main?.health : undefined],
       ["Restarts", restartText(box)],
@@ -168,7 +175,14 @@ const sandboxFacts = (model: SandboxModel): Html => {
       ["Started", timeAgo(box.created_at, now)],
       ["Started by", box.started_by],
       ["Start took", startMs === undefined ? undefined : formatDuration(startMs)],
-      ["Timeout", hasEnded(box) ? undefined : endVerb(box) === "" ? "none" : timeLeft(box, now)],
+      [
+        "Timeout",
+        hasEnded(box) || box.unreachable
+          ? undefined
+          : endVerb(box) === ""
+            ? "none"
+            : timeLeft(box, now),
+      ],
       ["Is deleted", deletionText(box)],
       ["Ended", box.end === undefined ? undefined : timeAgo(box.end.at, now)],
       [
@@ -217,7 +231,7 @@ export const sandboxPage = (model: SandboxModel): Html => {
     ${sandboxFacts(model)}
     <div class="card">
       ${
-        box.status === "RUNNING"
+        box.status === "RUNNING" && box.unreachable !== true
           ? html`<h2>Current use</h2>
               ${sandboxUse(model.use)}`
           : nothing

@@ -3,19 +3,29 @@
  */
 import { describeStatus, TEMPLATE_STATUSES, durationText } from "../../domain/index.ts";
 import type { LineageEntry, Page, SnapshotInfo, SortableSnapshot } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { RUN_ACTIONS } from "../actions/run.ts";
+import { SNAPSHOT_ACTIONS } from "../actions/snapshots.ts";
+import { sandboxPath } from "../models/sandboxes.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
 import { commandBox, confirmLink, copyable, emptyState, facts } from "../frame/bits.ts";
 import { protectedMark, statusMark, timeAgo, unusualType } from "../frame/bits.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
-import { selectionBar } from "../fragments/selection-bar.ts";
+import { selectionBar } from "../fragments/selection-actions.ts";
 import { table } from "../fragments/tables.ts";
 import { editFacts } from "../fragments/template-head.ts";
 import { templateUsers } from "../fragments/why.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { ROWS, snapshotName, snapshotSentence, type SnapshotQuery } from "../models/snapshots.ts";
+import {
+  ROWS,
+  listHolders,
+  snapshotName,
+  snapshotSentence,
+  type SnapshotQuery,
+} from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
 import { filterForm, paged, searchField } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
@@ -33,24 +43,30 @@ import {
 } from "../models/sorting.ts";
 
 /** `1`, or `1 of 2` with a number of copies. */
-function copiesText({ replicas, copies }: SnapshotInfo): string {
-  const ready = replicas.filter((replica) => replica.status === "READY").length;
+function copiesText(snapshot: SnapshotInfo): string {
+  const [ready, { copies }] = [listHolders(snapshot).length, snapshot];
   return copies === undefined ? String(ready) : `${ready} of ${copies}`;
 }
 
-/** Id: `snapshot-row-SNAPSHOT`. */
-function snapshotRow(snapshot: SnapshotInfo, names: Names, now: number): Html {
+/** A deleted sandbox soon has no page. */
+function originLink({ origin_sandbox_id: id }: SnapshotInfo, names: Names, visitor: Visitor): Html {
+  const name = fitted(names.sandbox(id));
+  const exists = visitor.services.sandboxes.listSummaries({ ids: [id] }).length > 0;
+  return exists ? html`<a href="${sandboxPath(id)}">${name}</a>` : name;
+}
+
+function snapshotRow(snapshot: SnapshotInfo, names: Names, visitor: Visitor): Html {
   const { snapshot_id: id } = snapshot;
   return html`<tr id="snapshot-row-${id}">
     <td>${statusMark(status(describeStatus(snapshot)))}</td>
     ${nameCell({ href: `/ui/snapshots/${id}`, name: snapshotName(snapshot), id, selectionId: id })}
-    <td>${fitted(names.sandbox(snapshot.origin_sandbox_id))}</td>
+    <td>${originLink(snapshot, names, visitor)}</td>
     <td>${fitted(snapshot.origin_node_id)}</td>
     ${notesCell([failureNote(snapshot.status === "FAILED" ? snapshot.last_error : ""), ownerNote(snapshot)])}
     <td>${copiesText(snapshot)}</td>
     <td>${snapshot.runtime_ref_count}</td>
     <td>${formatSize(snapshot.rootfs_size_bytes_at_snapshot)}</td>
-    <td>${timeAgo(snapshot.updated_at, now)}</td>
+    <td>${timeAgo(snapshot.updated_at, visitor.now)}</td>
   </tr>`;
 }
 
@@ -104,10 +120,17 @@ interface SnapshotListModel {
   /** Address of the page with its query. */
   readonly path: string;
   readonly names: Names;
-  readonly now: number;
+  readonly visitor: Visitor;
 }
 
-export function snapshotsPage({ page, query, sorting, path, names, now }: SnapshotListModel): Html {
+export function snapshotsPage({
+  page,
+  query,
+  sorting,
+  path,
+  names,
+  visitor,
+}: SnapshotListModel): Html {
   const { isFiltered } = query;
   const action = "/ui/snapshots";
   const content =
@@ -115,11 +138,11 @@ export function snapshotsPage({ page, query, sorting, path, names, now }: Snapsh
       ? paged(
           pagingByToken(page, path),
           join([
-            selectionBar("snapshots"),
+            selectionBar("snapshots", visitor),
             table(
               "Snapshots",
               HEADS,
-              page.items.map((snapshot) => snapshotRow(snapshot, names, now)),
+              page.items.map((snapshot) => snapshotRow(snapshot, names, visitor)),
               { sorting, hasLines: true },
             ),
           ]),
@@ -145,34 +168,25 @@ export function snapshotsPage({ page, query, sorting, path, names, now }: Snapsh
     <div id="snapshots">${content}</div>`;
 }
 
-const actions = (snapshot: SnapshotInfo): Html => {
-  const base = `/ui/snapshots/${snapshot.snapshot_id}`;
+function actions(snapshot: SnapshotInfo, visitor: Visitor): Html {
+  const { rollBack, deliver, copies, remove } = SNAPSHOT_ACTIONS;
+  const run = { text: "Run sandbox", query: { template: snapshot.snapshot_id } };
   const isReady = snapshot.status === "READY";
   return join([
-    isReady
-      ? confirmLink(`/ui/templates/${snapshot.snapshot_id}/run`, "Run sandbox", "primary")
-      : nothing,
-    isReady && snapshot.origin_sandbox_id !== ""
-      ? confirmLink(`${base}/rollback`, "Roll back")
-      : nothing,
-    isReady ? confirmLink(`${base}/deliver`, "Deliver") : nothing,
-    isReady ? html`<a class="btn" href="${base}/copies">Copies</a>` : nothing,
-    isReady ? confirmLink(`${base}/export`, "Export") : nothing,
-    snapshot.status === "DELETING" ? nothing : confirmLink(`${base}/delete`, "Delete", "danger"),
+    isReady ? actionLink(RUN_ACTIONS.create, undefined, visitor, run) : nothing,
+    ...[rollBack, deliver, copies].map((action) =>
+      actionLink<SnapshotInfo>(action, snapshot, visitor),
+    ),
+    isReady ? confirmLink(`/ui/snapshots/${snapshot.snapshot_id}/export`, "Export") : nothing,
+    actionLink(remove, snapshot, visitor),
   ]);
-};
+}
 
 export const snapshotTitle = (snapshot: SnapshotInfo): string =>
   `${status(describeStatus(snapshot)).word}: ${snapshotName(snapshot)}`;
 
-/** Id: `snapshot-head-SNAPSHOT`. */
-export const snapshotHead = (snapshot: SnapshotInfo, names: Names): Html =>
-  html`<div
-    class="head"
-    id="snapshot-head-${snapshot.snapshot_id}"
-    data-title="${snapshotTitle(snapshot)}"
-    data-tone="${status(describeStatus(snapshot)).tone}"
-  >
+const snapshotHead = (snapshot: SnapshotInfo, names: Names, visitor: Visitor): Html =>
+  html`<div class="head">
     <div>
       <p class="crumb"><a href="/ui/snapshots">Snapshots</a></p>
       <h1>
@@ -181,14 +195,13 @@ export const snapshotHead = (snapshot: SnapshotInfo, names: Names): Html =>
       </h1>
       <p class="lead">${snapshotSentence(snapshot, names)}</p>
     </div>
-    <div class="acts">${actions(snapshot)}</div>
+    <div class="acts">${actions(snapshot, visitor)}</div>
   </div>`;
 
 /**
- * Replicas on the sandbox's node and on nodes that the snapshot was delivered to. Id:
- * `replicas-SNAPSHOT`.
+ * Replicas on the sandbox's node and on nodes that the snapshot was delivered to.
  */
-export function snapshotReplicas(snapshot: SnapshotInfo): Html {
+function snapshotReplicas(snapshot: SnapshotInfo): Html {
   const { snapshot_id, origin_node_id, replicas, status: state } = snapshot;
   const nodes = [origin_node_id, ...replicas.map((replica) => replica.node_id)].filter(
     (id) => id !== "",
@@ -206,15 +219,15 @@ export interface SnapshotModel {
   readonly snapshot: SnapshotInfo;
   readonly lineage: readonly LineageEntry[];
   readonly names: Names;
-  readonly now: number;
   readonly visitor: Visitor;
 }
 
-export const snapshotPage = ({ snapshot, lineage, names, now, visitor }: SnapshotModel): Html => {
+export const snapshotPage = ({ snapshot, lineage, names, visitor }: SnapshotModel): Html => {
+  const { now } = visitor;
   const id = snapshot.snapshot_id;
   const parent = lineage.find((entry) => entry.id === snapshot.parent_id);
   const source = parent?.kind === "snapshot" ? "snapshots" : "templates";
-  return html`${snapshotHead(snapshot, names)}
+  return html`${snapshotHead(snapshot, names, visitor)}
     <section>
       <h2>Replicas</h2>
       ${snapshotReplicas(snapshot)}
@@ -231,11 +244,7 @@ export const snapshotPage = ({ snapshot, lineage, names, now, visitor }: Snapsho
           ["Snapshot", copyable(id)],
           ...editFacts(id, snapshot),
           ["Project", snapshot.project],
-          [
-            "Of sandbox",
-            snapshot.origin_sandbox_id &&
-              copyable(snapshot.origin_sandbox_id, names.sandbox(snapshot.origin_sandbox_id)),
-          ],
+          ["Of sandbox", snapshot.origin_sandbox_id && originLink(snapshot, names, visitor)],
           [
             "On node",
             snapshot.origin_node_id &&

@@ -37,7 +37,6 @@ import { assertMayChange, findAccess, registerSignIn, turnAway } from "./sign-in
 import { findVisitor } from "./sign-in-cookie.ts";
 import { registerSandboxFiles } from "./sandbox-files.ts";
 import { registerSandboxes } from "./sandboxes.ts";
-import { registerSnapshotActions } from "./snapshot-actions.ts";
 import { registerSnapshots } from "./snapshots.ts";
 import { registerStorage } from "./storage.ts";
 import { registerUsage } from "./usage.ts";
@@ -216,7 +215,6 @@ export function createUi(deps: UiDependencies): Hono & {
   registerBundles(app, ui);
   registerWhy(app, ui);
   registerSignIn(app, ui);
-  registerSnapshotActions(app, ui);
   registerSnapshots(app, ui);
   registerTemplates(app, ui);
   registerNodes(app, ui);

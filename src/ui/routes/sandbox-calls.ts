@@ -1,6 +1,7 @@
 /** Calls the sandbox API on behalf of the page's visitor. */
-import { AppError, isErrorCode, isAppError, mayWorkIn, reaches } from "../../domain/index.ts";
+import { AppError, isErrorCode, mayWorkIn, reaches } from "../../domain/index.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
+import { SANDBOX } from "../actions/sandboxes.ts";
 import { html, type Html } from "../frame/html.ts";
 import { identifyVisitor } from "./visitor.ts";
 import type { SandboxApi, Ui, UiContext } from "./context.ts";
@@ -23,29 +24,8 @@ export async function callApi(ui: Ui, c: UiContext, id: string, call: Call): Pro
 }
 
 /** Finds a sandbox of any node, also one that has ended. @throws AppError sandbox_not_found */
-export async function fetchSandbox(
-  ui: Ui,
-  c: UiContext,
-  id = c.req.param("id") ?? "",
-): Promise<SandboxInfo> {
-  const response = await callApi(ui, c, id, { path: "?all=true" });
-  return (await response.json()) as SandboxInfo;
-}
-
-/** Like `fetchSandbox`, but also describes a sandbox that can be deleted without its node. */
-export async function fetchLastKnownSandbox(
-  ui: Ui,
-  c: UiContext,
-  id = c.req.param("id") ?? "",
-): Promise<SandboxInfo> {
-  try {
-    const box = ui.services.sandboxes.get(id, { unreachable: true });
-    if (box.unreachable === true) return box;
-  } catch (error) {
-    if (!isAppError(error, "sandbox_not_found")) throw error;
-  }
-  return fetchSandbox(ui, c, id);
-}
+export const fetchSandbox = async (c: UiContext): Promise<SandboxInfo> =>
+  SANDBOX.find(c.get("visitor"), c.req.param("id") ?? "", {});
 
 /** The reason why the visitor may not work in the sandbox; undefined if that is allowed. */
 export function describeDenial(c: UiContext, box: SandboxInfo): Html | undefined {

@@ -2,7 +2,6 @@
 import {
   LIMITS,
   type ListOrder,
-  type SandboxFilter,
   type SandboxInfo,
   type SandboxPage,
   type SandboxSummary,
@@ -11,7 +10,7 @@ import {
   hasText,
   takeOrderedPage,
 } from "../../domain/index.ts";
-import { findTemplate } from "../models/lookups.ts";
+import { createNames, findTemplate } from "../models/lookups.ts";
 import type { Names } from "../models/names.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { shownStatus } from "../models/sandbox-failures.ts";
@@ -67,13 +66,30 @@ function createTextMatcher(services: Services, text: string): (box: SandboxInfo)
   };
 }
 
+type Search = Pick<SandboxQuery, "text" | "template" | "filter">;
+
+/** Returns a filter by template that the nodes cannot apply. Several templates may show one image. */
+const findShownTemplate = ({ template, filter }: Search): string | undefined =>
+  template !== "" && filter.template === undefined ? template : undefined;
+
+const isSearch = (query: Search): boolean =>
+  query.text !== "" || findShownTemplate(query) !== undefined;
+
 /** Reads matches from the nodes, newest first, until it has more than `wanted`. */
 async function readMatches(
   services: Services,
-  { text, filter }: Pick<SandboxQuery, "text" | "filter">,
+  query: Search,
   wanted: number,
 ): Promise<SandboxPage> {
-  const matches = createTextMatcher(services, text);
+  const { text, filter } = query;
+  const [hasWanted, names] = [createTextMatcher(services, text), createNames(services)];
+  const shown = findShownTemplate(query);
+  const matches = (box: SandboxInfo) =>
+    hasWanted(box) &&
+    (shown === undefined ||
+      [box.template_id, box.snapshot_id ?? ""].some(
+        (id) => id === shown || names.template(id) === shown,
+      ));
   const items: SandboxInfo[] = [];
   for (let pages = 1, { next_token } = filter; ; pages++) {
     const page = await services.sandboxes.list({
@@ -103,18 +119,18 @@ export interface SandboxResults extends SandboxPage {
 }
 
 /** Only the nodes know deleted sandboxes and long labels, which a search includes. */
-const needsNodes = (text: string, { all, labels }: SandboxFilter): boolean =>
-  text !== "" || all === true || labels !== undefined;
+const needsNodes = (query: Search): boolean =>
+  isSearch(query) || query.filter.all === true || query.filter.labels !== undefined;
 
 async function listSorted(
   services: Services,
-  { text, filter: { next_token, ...filter } }: SandboxQuery,
+  { filter: { next_token, ...filter }, ...words }: SandboxQuery,
   order: ListOrder<SandboxSummary>,
 ): Promise<SandboxResults> {
   const getKey = (sandbox: SandboxSummary) => `${sandbox.created_at} ${sandbox.sandbox_id}`;
   const request = { order, size: PAGE_ROWS, next_token, getKey };
-  if (needsNodes(text, filter)) {
-    const found = await readMatches(services, { text, filter }, Infinity);
+  if (needsNodes({ ...words, filter })) {
+    const found = await readMatches(services, { ...words, filter }, Infinity);
     const { unanswered, next_token: rest } = found;
     const page = takeOrderedPage<SandboxInfo>(found.items, request);
     return { ...page, unanswered, lacksOlder: rest !== undefined };
@@ -134,5 +150,5 @@ export function searchSandboxes(
   order: ListOrder<SandboxSummary> | undefined,
 ): Promise<SandboxResults> {
   if (order !== undefined) return listSorted(services, query, order);
-  return query.text === "" ? services.sandboxes.list(query.filter) : searchNewest(services, query);
+  return isSearch(query) ? searchNewest(services, query) : services.sandboxes.list(query.filter);
 }

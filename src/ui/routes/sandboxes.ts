@@ -11,6 +11,7 @@ import {
   toLogNotice,
 } from "../../domain/index.ts";
 import type { SandboxConfig, SandboxInfo } from "../../domain/index.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { createNames, findTemplate } from "../models/lookups.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { readSandboxQuery, sandboxName, type Visit } from "../models/sandboxes.ts";
@@ -22,7 +23,7 @@ import { requestsPage } from "../pages/requests.ts";
 import { assertToken } from "./form-requests.ts";
 import { pagePath } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { fetchSandbox, callApi, describeDenial } from "./sandbox-calls.ts";
+import { fetchSandbox, describeDenial } from "./sandbox-calls.ts";
 import { identifyVisitor } from "./visitor.ts";
 import { type SandboxResults, readSandboxSorting, searchSandboxes } from "./sandbox-search.ts";
 import { shownStatus } from "../models/sandbox-failures.ts";
@@ -37,12 +38,14 @@ const readVisit = (ui: Ui, c: UiContext): Visit => ({
 const CONFIG_TIMEOUT_MS = 3_000;
 
 /** The page must also show a sandbox that is deleted, or whose node is down. */
-async function fetchConfig(ui: Ui, c: UiContext, box: SandboxInfo) {
+async function fetchConfig(visitor: Visitor, box: SandboxInfo) {
   if (box.status === "DELETED" || box.unreachable !== undefined) return undefined;
+  const request = {
+    route: "GET /v1/sandboxes/{id}/config",
+    params: { id: box.sandbox_id },
+  } as const;
   const signal = AbortSignal.timeout(CONFIG_TIMEOUT_MS);
-  return callApi(ui, c, box.sandbox_id, { path: "/config", signal })
-    .then((response) => response.json() as Promise<SandboxConfig>)
-    .catch(() => undefined);
+  return visitor.call<SandboxConfig>(request, { signal }).catch(() => undefined);
 }
 
 export const readHead = (ui: Ui, c: UiContext, box: SandboxInfo): SandboxHead => ({
@@ -78,7 +81,7 @@ export async function loadSandboxList(
   const path = pagePath(c);
   const query = readSandboxQuery(
     (name) => (name === "node" ? node : undefined) ?? c.req.query(name),
-    (template) => findTemplate(services, template)?.template_id ?? template,
+    (template) => findTemplate(services, template)?.template_id,
   );
   const names = createNames(services);
   const sorting = readSandboxSorting(services, names, path);
@@ -119,7 +122,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   registerList(app, ui);
   app.get("/sandboxes/:id", async (c) => {
-    const box = await fetchSandbox(ui, c);
+    const box = await fetchSandbox(c);
     const id = box.sandbox_id;
     const denial = describeDenial(c, box);
     return ui.show(c, {
@@ -134,7 +137,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
           : ["graphScript"],
       body: sandboxPage({
         ...readHead(ui, c, box),
-        config: denial === undefined ? await fetchConfig(ui, c, box) : undefined,
+        config: denial === undefined ? await fetchConfig(c.get("visitor"), box) : undefined,
         use: (await ui.measure(c.get("visitor"), [box])).get(id),
         names: createNames(services),
         visit: readVisit(ui, c),
@@ -143,22 +146,29 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
     });
   });
   app.get("/sandboxes/:id/requests", async (c) => {
-    const box = await fetchSandbox(ui, c);
+    const box = await fetchSandbox(c);
     const id = box.sandbox_id;
-    const { items } = (await (await callApi(ui, c, id, { path: "/requests" })).json()) as {
-      items: LoggedRequest[];
-    };
+    const { items } = await c
+      .get("visitor")
+      .call<{ items: LoggedRequest[] }>({
+        route: "GET /v1/sandboxes/{id}/requests",
+        params: { id },
+      });
     return ui.show(c, {
       title: `Requests of ${sandboxName(box)}`,
       tone: "idle",
       section: "sandboxes",
+      // Each read of the requests is a row in the audit trail.
+      isStatic: true,
       command: commandLines.of("sandbox", "requests", id),
       body: requestsPage(box, listRequests(items, pagePath(c)), clock.now()),
     });
   });
 
   app.get("/sandboxes/:id/log", async (c) => {
-    const response = await callApi(ui, c, c.req.param("id"), { path: "/log" });
+    const response = await c
+      .get("visitor")
+      .send({ route: "GET /v1/sandboxes/{id}/log", params: c.req.param() });
     const headers = { "content-type": "text/plain; charset=utf-8" };
     const notice = toLogNotice(describeDroppedLog(response.headers.get(LOG_HEADERS.droppedBytes)));
     const withNotice = new TransformStream({

@@ -11,7 +11,7 @@ import { nameOfTemplate } from "../models/lookups.ts";
 import { callContext, readForm, showConfirmation, withNotice, type FormBody } from "./actions.ts";
 import { findListQuery, withListQuery } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { callApi, fetchLastKnownSandbox } from "./sandbox-calls.ts";
+import { callApi } from "./sandbox-calls.ts";
 import { submissionKey, createSubmissions } from "./submissions.ts";
 import { inputFields } from "../fragments/inputs.ts";
 
@@ -77,13 +77,10 @@ async function forEach(
 }
 
 /** People know the rows by their names. One that is gone keeps its id. */
-async function findNames(ui: Ui, c: UiContext, list: ListName, ids: readonly string[]) {
+async function findNames(ui: Ui, list: ListName, ids: readonly string[]) {
   const names = new Map<string, string | undefined>();
   await forEach(list === "volumes" ? [] : ids, async (id) => {
-    const name =
-      list === "sandboxes"
-        ? (await fetchLastKnownSandbox(ui, c, id)).name
-        : nameOfTemplate(ui.services)(id);
+    const name = list === "sandboxes" ? undefined : nameOfTemplate(ui.services)(id);
     names.set(id, name);
   });
   return (id: string): string => (names.get(id) ? `${names.get(id) ?? ""} (${id})` : id);
@@ -100,7 +97,7 @@ async function confirm(
 ): Promise<Response> {
   const { list, name, verb, effect, path } = action;
   const { noun } = SELECTABLE[list];
-  const getName = await findNames(ui, c, list, ids);
+  const getName = await findNames(ui, list, ids);
   const items = ids.map((id) => {
     const error = result?.failures.get(id);
     return html`<li>

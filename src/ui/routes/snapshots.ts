@@ -1,7 +1,7 @@
 /** Pages about snapshots of running sandboxes. */
 import type { Hono } from "hono";
-import { describeStatus, isAppError } from "../../domain/index.ts";
-import type { LineageEntry, Services } from "../../domain/index.ts";
+import { describeStatus } from "../../domain/index.ts";
+import type { Services } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { pagePath } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
@@ -11,22 +11,12 @@ import {
   snapshotsPage,
   snapshotTitle,
 } from "../pages/snapshots.ts";
-import { readSnapshotQuery } from "../models/snapshots.ts";
+import { findLineage, readSnapshotQuery } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
 import { MAX_COUNTED } from "../models/paging.ts";
 import { createNames } from "../models/lookups.ts";
 import { withParameters } from "../models/parameters.ts";
 import { readSorting } from "../models/sorting.ts";
-
-/** Returns the ancestry. Empty if nothing is recorded. */
-export function findLineage(services: Services, id: string): readonly LineageEntry[] {
-  try {
-    return services.snapshots.lineage(id);
-  } catch (error) {
-    if (isAppError(error)) return [];
-    throw error;
-  }
-}
 
 /** Returns the text itself unless it is the name of exactly one of the visitor's sandboxes. */
 function toSandboxId({ sandboxes }: Services, idOrName: string | undefined): string | undefined {
@@ -36,7 +26,7 @@ function toSandboxId({ sandboxes }: Services, idOrName: string | undefined): str
 }
 
 export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
+  const { services } = ui;
   app.get("/snapshots", (c) => {
     const path = pagePath(c);
     const query = readSnapshotQuery((name) => c.req.query(name));
@@ -56,7 +46,6 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
       title: "Snapshots",
       tone: "idle",
       section: "snapshots",
-      path,
       jsonUrl,
       command: commandLines.snapshots(),
       body: snapshotsPage({
@@ -65,7 +54,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
         sorting,
         path,
         names,
-        now: clock.now(),
+        visitor: c.get("visitor"),
       }),
     });
   });
@@ -77,7 +66,6 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
       title: snapshotTitle(snapshot),
       tone: status(describeStatus(snapshot)).tone,
       section: "snapshots",
-      path: `/ui/snapshots/${id}`,
       jsonUrl,
       command: commandLines.snapshot(id),
       body: snapshotPage({
@@ -85,7 +73,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
         snapshot,
         lineage: findLineage(services, id),
         names: createNames(services),
-        now: clock.now(),
+        visitor: c.get("visitor"),
       }),
     });
   });

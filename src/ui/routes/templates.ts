@@ -20,7 +20,7 @@ import {
   createNames,
   findTemplate,
 } from "../models/lookups.ts";
-import { findLineage } from "./snapshots.ts";
+import { findLineage } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
 import { type SortRequest, readSorting } from "../models/sorting.ts";
 

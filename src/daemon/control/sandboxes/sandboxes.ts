@@ -16,6 +16,7 @@ import {
   type SandboxSettings,
   type GuestAccess,
   type StopSandboxRequest,
+  resumesOnUse,
 } from "../../../domain/index.ts";
 import {
   checkpointHolding,
@@ -343,11 +344,9 @@ export class Sandboxes {
     await this.#endSleep(sandbox, resumes ? undefined : OWN_USE_WAIT_MS);
     if (!resumes) return;
     if (sandbox.operation === "resume") await sandbox.untilOperationEnds();
-    const { status, auto_resume, pause_mode, auto_resume_timeout_s, shutdown_pause } = sandbox.info;
+    const { status, auto_resume_timeout_s, shutdown_pause } = sandbox.info;
     const isPaused = status === "PAUSED" || sandbox.operation === "pause";
-    // A boot takes too long for a waiting request, and would not bring back the processes.
-    if (!isPaused || !(auto_resume === true || shutdown_pause) || pause_mode === "filesystem")
-      return;
+    if (!isPaused || !resumesOnUse(sandbox.info)) return;
     await this.lifecycle.resume(sandbox.id, {
       timeout_s: shutdown_pause ? undefined : auto_resume_timeout_s,
     });

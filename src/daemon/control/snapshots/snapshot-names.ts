@@ -84,6 +84,22 @@ export function idOfSnapshot(records: Reader, reference: string, sandboxId?: str
   return found[0]?.template_id ?? reference;
 }
 
+/** Reports whether another snapshot of the project has the name, which then means neither. */
+export const isNameShared = (
+  records: Reader,
+  id: string,
+  name: string,
+  project?: string,
+): boolean =>
+  [...records.index(TEMPLATES_BY_NAME).list(qualifiedName(project, name))].some(
+    (other) =>
+      other.kind === "snapshot" &&
+      other.template_id !== id &&
+      other.status !== "DELETING" &&
+      other.display_name === name &&
+      other.project === project,
+  );
+
 /**
  * Returns the id of what a sandbox can start from. A template's name precedes a snapshot's.
  * @throws AppError template_not_found, name_ambiguous

@@ -8,13 +8,14 @@ import {
   type SnapshotService,
   timestampNow,
   withoutFields,
+  sharedNameText,
 } from "../../../domain/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { RefFactDeps } from "../refs/ref-facts.ts";
 import { submitCommit, type CommitDeps } from "./commit-request.ts";
 import { deliverSnapshot } from "./delivery-request.ts";
 import { ensureCopies, setCopies } from "./snapshot-copies.ts";
-import { idOfSnapshot } from "./snapshot-names.ts";
+import { idOfSnapshot, isNameShared } from "./snapshot-names.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
 import { idOfSandbox } from "../sandboxes/cluster/locate.ts";
 import { createSnapshots, type SnapshotRequestDeps } from "./snapshots.ts";
@@ -71,9 +72,13 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
       reads.lineage(reference === undefined ? undefined : toId(filterId(reference)), project),
     async create(sandboxId, request, context) {
       refuseWhenDraining();
-      const made = await operations.create(await idOfSandbox(deps, sandboxId), request, context);
+      const taken = await operations.create(await idOfSandbox(deps, sandboxId), request, context);
+      const { snapshot_id: id } = taken;
+      const { display_name: name = "" } = request;
+      const { project } = deps.records.get("template", id) ?? context.caller ?? {};
+      const isShared = name !== "" && isNameShared(deps.records, id, name, project);
+      const made = isShared ? { ...taken, warning: sharedNameText(name) } : taken;
       if (request.copies === undefined) return made;
-      const { snapshot_id: id } = made;
       // This also brings this node's copy of the record up to date.
       const copying = setCopies(deps, id, request.copies).then(() => copy(id, context));
       const { holders, skipped } = await copying.catch((error: unknown) => {

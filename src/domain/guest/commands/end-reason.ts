@@ -22,6 +22,7 @@ export const sandboxEndSchema = z.looseObject({
   reason: z.enum(SANDBOX_END_REASONS),
   exit_code: z.number().int().optional(),
   signal: z.number().int().optional().describe("the signal that killed the sandbox's command"),
+  by_stop: z.boolean().optional().describe("a stop of the sandbox has sent that signal"),
   detail: z.string().max(4_096).optional(),
   exceeded: z
     .string()

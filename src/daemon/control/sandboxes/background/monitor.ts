@@ -64,7 +64,9 @@ export async function explainSighting(
   const end = await readExit(context, sandbox_id);
   const level = end.reason === "exited" || end.reason === "powered_off" ? "info" : "warn";
   context.log[level]("the sandbox's process has ended", { sandbox_id, reason: end.reason });
-  return [{ type: "exit", end }, noted];
+  const isStopping = (context.registry.get(sandbox_id)?.stops ?? 0) > 0;
+  const isByStop = isStopping && end.reason === "exited" && end.signal !== undefined;
+  return [{ type: "exit", end: isByStop ? { ...end, by_stop: true } : end }, noted];
 }
 
 /** Records whether another driver has started the sandbox, and returns the answer. */
