@@ -117,7 +117,7 @@ it("pauses sandboxes, ends streams and builds, and names the node that is away",
   const streams = [
     await (await acme.at(b)).open("GET", "/v1/events"),
     await acme.open("POST", `${toPath("served")}/processes`, { command: ["sleep", "1000"] }),
-    await a.fetch(a.url, "/ui/stream?topic=templates", { headers: { cookie } }),
+    await a.fetch(a.url, "/ui/stream?page=/ui/templates", { headers: { cookie } }),
   ];
   expect(streams.map(({ status }) => status)).toEqual([200, 200, 200]);
   const ends = Promise.allSettled(streams.map((stream) => stream.text()));

@@ -505,6 +505,8 @@ export interface UiSite {
   readonly swarms: SwarmView[];
   readonly app: Hono;
   readonly url: string;
+  /** Ends all open connections, as a broken network would. */
+  cutConnections(): void;
   close(): Promise<void>;
 }
 
@@ -559,7 +561,9 @@ export async function serveUi(
     sockets.upgrade(...upgrade),
   );
   const { port } = server.address() as AddressInfo;
+  const cutConnections = () => "closeAllConnections" in server && server.closeAllConnections();
   return {
+    cutConnections,
     service,
     swarms,
     app,
@@ -567,7 +571,7 @@ export async function serveUi(
     close: () =>
       new Promise((resolve) => {
         sockets.close();
-        if ("closeAllConnections" in server) server.closeAllConnections();
+        cutConnections();
         server.close(() => resolve());
       }),
   };

@@ -1,12 +1,20 @@
 /** Open pages follow changes, also after a cut stream or a restart. */
+import type { Page } from "playwright-core";
 import { expect, test } from "vitest";
 import { BUILDING_JOB, tplId } from "../support/ui-site.ts";
 import { live, useSampleSite } from "./sample-site.ts";
 
 const { ui, open, names } = useSampleSite();
 
-/** Ends the open event stream as a broken connection would. */
-const CUT = "document.body._htmx.sse.reader.cancel()";
+/** A page that is resumed gets an update, even if nothing has changed. */
+async function update(page: Page): Promise<void> {
+  await page.locator("#live").click();
+  await page.locator('#live[data-state="paused"]').waitFor();
+  await page.evaluate(`new Promise((resolve) => {
+    document.addEventListener("page:updated", () => resolve());
+    document.querySelector("#live").click();
+  })`);
+}
 
 test("the end of a job changes the title, the icon and the actions", async () => {
   const page = await open(`/ui/jobs/${BUILDING_JOB}`);
@@ -40,13 +48,13 @@ test("a live update keeps the focus, typed text and opened details", async () =>
   expect(await page.locator("#request").getAttribute("open")).not.toBeNull();
 });
 
-test("a stream that is cut resumes where it stopped, without repeated lines", async () => {
+test("a page whose stream was cut catches up, without repeated lines", async () => {
   const page = await open(`/ui/jobs/${BUILDING_JOB}`);
   await live(page);
   ui.site.service.addLog(BUILDING_JOB, "before the cut");
   await page.getByText("before the cut").waitFor();
   await page.context().setOffline(true);
-  await page.evaluate(CUT);
+  ui.site.cutConnections();
   await page.locator('#live[data-state="lost"]').waitFor();
   ui.site.service.addLog(BUILDING_JOB, "during the cut");
   ui.site.service.updateJob(BUILDING_JOB, { progress: 66 });
@@ -59,7 +67,7 @@ test("a stream that is cut resumes where it stopped, without repeated lines", as
 test("the page loads its state again after the daemon restarts", async () => {
   const page = await open(`/ui/jobs/${BUILDING_JOB}`);
   await live(page);
-  await page.evaluate(CUT);
+  ui.site.cutConnections();
   ui.site.service.updateJob(BUILDING_JOB, { progress: 55 });
   ui.site.service.restart();
   await page.locator("progress[value='55']").waitFor();
@@ -108,9 +116,7 @@ test("an upgrade is previewed in place, and stale templates appear live", async 
   await field.press("Enter");
   await page.getByText("3 could start nowhere until they are made again.").waitFor();
   expect(page.url()).toBe(`${ui.site.url}/ui/compat`);
-  const refetched = page.waitForRequest((request) => request.url() === `${ui.site.url}/ui/compat`);
-  ui.site.service.publish("resnapshot", "cluster");
-  await refetched;
+  await update(page);
   expect(await field.inputValue()).toBe("2.0.0");
   await page.locator("#resnapshot").getByRole("link", { name: "Go on" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Go on" }).click();

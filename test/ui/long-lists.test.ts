@@ -125,9 +125,8 @@ test("a refresh keeps the filter, the selection and the row in view", async () =
   const before = await top();
   expect(await page.evaluate("scrollY")).toBeGreaterThan(500);
   for (const [name, announce] of [
-    ["n01-changed", () => Promise.resolve(service.publish("sandbox", "n01-changed"))],
-    // As after a restart of the daemon, the whole page is loaded again.
-    ["n01-reloaded", () => page.evaluate("htmx.trigger(document.body, 'reload-needed')")],
+    ["n01-changed", () => service.publish("sandbox", "n01-changed")],
+    ["n01-reconnected", () => ui.site.cutConnections()],
   ] as const) {
     service.sandboxes.push({
       ...service.sandboxes[0]!,
@@ -135,7 +134,7 @@ test("a refresh keeps the filter, the selection and the row in view", async () =
       name,
       created_at: new Date().toISOString(),
     });
-    await announce();
+    announce();
     await page.locator(`#sandbox-${name}`).waitFor();
     expect(await page.locator(`#sandbox-${idOf("sb", 0)}`).count()).toBe(0);
     expect(await page.locator("#filter").inputValue()).toBe("n01");
@@ -145,21 +144,19 @@ test("a refresh keeps the filter, the selection and the row in view", async () =
   service.sandboxes.splice(-2);
 });
 
-test("a slow refresh does not bring back the rows from before a search", async () => {
-  const page = await open("/ui/templates");
+test("updates follow a search, and do not bring back the rows from before it", async () => {
+  const { service } = ui.site;
+  const page = await open("/ui/sandboxes");
   await live(page);
-  const held = new Promise<() => Promise<void>>((resolve) => {
-    void page.route("**/ui/templates", (route) => resolve(() => route.continue()));
-  });
-  await page.evaluate(
-    `document.querySelector("#templates").addEventListener("htmx:finally:swap", () => (window.hasEnded = true))`,
-  );
-  ui.site.service.publish("template", "tpl-other");
-  const release = await held;
-  await search(page, "n1999", 1);
-  await release();
-  await expect.poll(() => page.evaluate("window.hasEnded")).toBe(true);
-  expect(await rows(page).count()).toBe(1);
+  await page.locator("#filter").fill("only-me");
+  await page.getByText("Nothing matches").waitFor();
+  await page.evaluate(`window.counts = [];
+    document.addEventListener("page:updated", () => counts.push(document.querySelectorAll("tbody tr").length))`);
+  service.sandboxes.push({ ...service.sandboxes[0]!, sandbox_id: "sb-new", name: "only-me" });
+  service.publish("sandbox", "sb-new");
+  await page.locator("#sandbox-sb-new").waitFor();
+  expect(Math.max(...(await page.evaluate<number[]>("counts")))).toBe(1);
+  service.sandboxes.pop();
 });
 
 test("after a deletion, the list has the same search and page", async () => {

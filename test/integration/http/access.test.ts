@@ -290,7 +290,7 @@ describe("the page", () => {
       303,
       "/ui/sign-in?next=%2Fui%2Ftemplates%3Fstatus%3DREADY",
     ]);
-    expect((await send("/ui/stream?topic=overview")).status).toBe(401);
+    expect((await send("/ui/stream?page=/ui/")).status).toBe(401);
     expect((await open("/ui/sign-in")).text).toContain("requires a token from everybody");
   });
 

@@ -48,7 +48,7 @@ beforeEach(async () => {
     random: realRandom,
     log,
   };
-  ui = createUi({ ...common, ...sandboxDeps(service), signIns, bundleFiles });
+  ui = createUi({ ...sandboxDeps(service), ...common, signIns, bundleFiles });
   fixture = httpFixture({ services, auth, ui });
   server = await listen({ app: fixture.app, host: "127.0.0.1", port: 0, log, clock: realClock });
   site = new Hono();
@@ -105,13 +105,12 @@ it("hides values of the environment from the role read, in pages and their strea
   for (const page of pages) expect(await readText(page, pair)).toContain(SECRET);
   const streamed = async (cookie: string): Promise<string> => {
     const stop = new AbortController();
-    const url = `${server.url}/ui/stream?topic=job:job-1`;
+    const url = `${server.url}/ui/stream?page=/ui/jobs/job-1`;
     const response = await fetch(url, { headers: { cookie }, signal: stop.signal });
     const body = response.body!.getReader();
     let text = "";
-    while (!text.includes("hx-partial")) {
+    while (!text.includes("</main>")) {
       text += Buffer.from((await body.read()).value ?? []).toString();
-      if (text.includes("hello")) service.updateJob("job-1", said);
     }
     stop.abort();
     return text;
