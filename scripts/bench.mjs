@@ -53,6 +53,7 @@ const parts = {
   scale: async () => (await import("./bench/scale.mjs")).benchScale(),
   growth: async (groups) => (await import("./bench/growth.mjs")).benchGrowth(groups),
   lists: async () => (await import("./bench/lists.mjs")).benchLists(),
+  pages: async () => (await import("./bench/pages.mjs")).benchPages(),
   inventory: async () => (await import("./bench/lists.mjs")).benchSandboxList(),
   placement: async () => (await import("./bench/placement.mjs")).benchPlacement(),
   overload: async () => (await import("./bench/overload.mjs")).benchOverload(),
@@ -82,7 +83,16 @@ if (unknown.length > 0) {
 }
 // An operator's host must not get the programs that the other parts compare with.
 const ALL_NEEDS = [
-  ...["demo", "utilities", "buildah", "compilers", "comparisons", "debootstrap", "docker"],
+  ...[
+    "demo",
+    "utilities",
+    "buildah",
+    "chromium",
+    "compilers",
+    "comparisons",
+    "debootstrap",
+    "docker",
+  ],
   ...["dockerd", "npm-clients", "oci-tools", "qemu-img", "registry", "xfs"],
 ];
 provide(wanted.join() === "quick" ? ["demo"] : ALL_NEEDS);
