@@ -20,6 +20,12 @@ import {
 
 useUserHost();
 
+async function provideImageAndGuest(): Promise<void> {
+  await assembleDemoImage(`/proc/${hostPid}/root/home/image`);
+  await root("chmod -R a+rX /home/image");
+  await ann("mkdir -p ~/.cache/templatecenter; cp -r /home/guest ~/.cache/templatecenter");
+}
+
 test("commands find a user's daemon in the home folder without a flag", async () => {
   await expect(ann(STATUS)).rejects.toThrow("start it with: templatecenter daemon --detach");
   expect(await ann(`${START} --node-id of-ann`)).toContain("templatecenter daemon stop, or");
@@ -40,9 +46,7 @@ test("commands find a user's daemon in the home folder without a flag", async ()
 });
 
 test("a guest of `npm start` runs below an XDG_DATA_HOME that is too long for a socket", async () => {
-  await assembleDemoImage(`/proc/${hostPid}/root/home/image`);
-  await root("chmod -R a+rX /home/image");
-  await ann("mkdir -p ~/.cache/templatecenter; cp -r /home/guest ~/.cache/templatecenter");
+  await provideImageAndGuest();
   const base = `/home/ann/${"long name ".repeat(12)}x`;
   const run = (script: string) => ann(`unset HOME; export XDG_DATA_HOME='${base}'; ${script}`);
   await expect(run(STATUS)).rejects.toMatchObject({ exitCode: 3 });
@@ -54,9 +58,7 @@ test("a guest of `npm start` runs below an XDG_DATA_HOME that is too long for a 
 });
 
 test("a user's daemon commits a sandbox, although only root may write its memory layer", async () => {
-  await assembleDemoImage(`/proc/${hostPid}/root/home/image`);
-  await root("chmod -R a+rX /home/image");
-  await ann("mkdir -p ~/.cache/templatecenter; cp -r /home/guest ~/.cache/templatecenter");
+  await provideImageAndGuest();
   await ann(`${DAEMON} --driver qemu --accelerator ${readRunAccelerator()} --detach`);
   await ann("templatecenter run -d --name first -m 128m oci:/home/image:demo");
   await ann("templatecenter exec first sh -c 'echo kept >/dev/shm/note'");
