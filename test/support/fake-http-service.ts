@@ -6,6 +6,7 @@ import { fakeHistory } from "./fake-history.ts";
 import { FAKE_MOVE, fakeVolumes } from "./fake-volumes.ts";
 import {
   AppError,
+  assertUnprotected,
   RECORD_LEVEL,
   getCompatMatrix,
   isActiveJob,
@@ -538,6 +539,9 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         return { template_id };
       },
       listLostTags: () => [],
+      assertDeletable: (id) => assertUnprotected(template(id)),
+      assertEditable: (id) => void template(id),
+      findImageRequest: () => undefined,
       resolve(request) {
         enter("resolve", request);
         const template = services.templates.get(request.template_id ?? "");

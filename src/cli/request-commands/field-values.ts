@@ -97,9 +97,16 @@ const spellAllowed: Speller = (list) => {
   return texts.length === 0 ? ["none"] : texts.includes("none") ? refuse() : texts;
 };
 
+/** A query separates the items of a list by commas. */
+const spellList: Speller = (list) =>
+  typeof list === "string" ? list.split(",") : [list].flat().map(asText);
+
 /** By field. Other fields have the texts that their option's parser turns into their value. */
 const SPELLERS = new Map<string, Speller>(
   Object.entries({
+    tags: spellList,
+    trust: spellList,
+    distribution_scope: spellList,
     env: spellPairs,
     labels: spellPairs,
     node_labels: spellPairs,

@@ -86,6 +86,8 @@ function registerCreate(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         warnAboutSmallCpu(io, flags.cpu);
         const body = await createRequest(io, flags);
+        if (flags.probePath !== undefined && body.container_overrides?.probe === undefined)
+          io.err("warning: --probe-path has no effect without --probe or --expose-port\n");
         const headers = { "idempotency-key": newKey() };
         const job = await client.call("POST /v1/templates/from-image", { body, headers });
         await showJob(context, client, job, flags);
@@ -300,6 +302,7 @@ const replicaTable = (items: readonly ReplicaStatus[]): Output =>
 
 interface DeleteFlags {
   force?: boolean;
+  tag?: string[];
   templateId?: string[];
   json?: boolean;
 }
@@ -310,6 +313,7 @@ export function registerTemplateDelete(remove: Command, context: CliContext): vo
     .description("delete templates; if one cannot be deleted, the others still are")
     .argument("[templates...]", "ids or names")
     .option("--template-id <id>", "the template, as an option (repeat for more)", collect)
+    .option("--tag <tag>", "give up this tag of the template (repeat for more)", collect)
     .option(
       "-f, --force",
       "also give up its tags, and cancel its jobs; templates that sandboxes use are never deleted",
@@ -318,7 +322,7 @@ export function registerTemplateDelete(remove: Command, context: CliContext): vo
       context.withClient(command, async (client) => {
         const all = [...ids, ...(flags.templateId ?? [])];
         if (all.length === 0) throw new AppError("template_id_required");
-        const query = { force: flags.force };
+        const query = { force: flags.force, tags: flags.tag?.join(",") };
         const deleted: string[] = [];
         const failed: { id: string; error: AppError }[] = [];
         for (const id of all) {

@@ -1,3 +1,4 @@
+import { AppError } from "../base/errors.ts";
 import { defineMachine } from "../base/state-machine.ts";
 
 /** The phases that a template job of one image goes through, in order. */
@@ -136,3 +137,11 @@ export const expectedDeadlineMs = (
   job.worked_ms === undefined
     ? Date.parse(job.deadline_at)
     : Date.parse(job.updated_at) + timeLimitMs(job) - job.worked_ms;
+
+/** @throws AppError job_not_active */
+export function assertActiveJob(job: { job_id: string; status: (typeof JOB_STATUSES)[number] }): void {
+  if (isActiveJob(job)) return;
+  throw new AppError("job_not_active", `job ${job.job_id} has already ended ${job.status}`, {
+    meta: { status: job.status },
+  });
+}

@@ -4,6 +4,7 @@
  * name. Every change has an id, so that applying it twice has no further effect.
  */
 import { z } from "zod";
+import { isInService } from "./template.ts";
 import { AppError } from "../base/errors.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 
@@ -146,14 +147,33 @@ export function rollbackTag(tag: TagRecord | undefined, change: TagChange): TagR
   if (isLastChange(tag, change.id)) return undefined;
   if (tag === undefined) throw new AppError("tag_not_found", `tag ${change.name} not found`);
   assertExpected(tag, change);
-  const before = tag.history.at(-2)?.template_id;
-  if (before === undefined) {
-    throw new AppError(
-      "tag_has_no_history",
-      `tag ${tag.name} has never pointed to another template than ${tag.template_id}`,
-    );
-  }
-  return moved(tag, before, change, true);
+  return moved(tag, requirePreviousTarget(tag), change, true);
+}
+
+/** The template to which a rollback leads. */
+export const previousTarget = (tag: TagRecord): string | undefined =>
+  tag.history.at(-2)?.template_id;
+
+/** @throws AppError tag_has_no_history */
+export function requirePreviousTarget(tag: TagRecord): string {
+  const before = previousTarget(tag);
+  if (before !== undefined) return before;
+  throw new AppError(
+    "tag_has_no_history",
+    `tag ${tag.name} has never pointed to another template than ${tag.template_id}`,
+  );
+}
+
+export const notTaggable = (id: string, status: string): AppError =>
+  new AppError(
+    "template_has_no_ready_replica",
+    `template ${id} is ${status}: a tag cannot point to it`,
+    { meta: { template_id: id, status } },
+  );
+
+/** @throws AppError template_has_no_ready_replica */
+export function assertTaggable(template: { template_id: string; status: string }): void {
+  if (!isInService(template)) throw notTaggable(template.template_id, template.status);
 }
 
 /**

@@ -202,6 +202,8 @@ export interface TagFilter extends PageRequest {
   readonly visible_to?: string | undefined;
   /** Only tags whose bare name is this text, or continues it with a dash or a colon. */
   readonly stem?: string | undefined;
+  /** Only tags that point to the template with this id, or have done so. */
+  readonly template_id?: string | undefined;
 }
 
 /** Tags: names that point to a template, with their history. */

@@ -57,6 +57,11 @@ export interface TemplateService {
   /** The stored create request with a fresh request id. @throws AppError template_not_found */
   storedRequest(id: string): SandboxRequest;
   /**
+   * The request that has created the template from an image, without its password. Undefined for a
+   * template of another origin, or if its jobs are gone. @throws AppError template_not_found
+   */
+  findImageRequest(id: string): Partial<CreateFromImageRequest> | undefined;
+  /**
    * Values of environment variables and annotations that were given for the template, also if its
    * build failed. They are redacted for callers that may not see them.
    */
@@ -166,16 +171,24 @@ export interface TemplateService {
    * @param options.force also cancels jobs that are still building it, and gives up its tags; never
    * overrides sandboxes
    * @param options.names the tags and names of images that the user gives up; by default `id`
+   * @param options.tags further tags that the user gives up, together with the template's name
    * @throws AppError template_not_found, template_in_use, snapshot_in_use, template_protected,
    *   template_attempt_in_progress, peer_unreachable, no_quorum
    */
   delete(
     id: string,
-    options: { force?: boolean; names?: readonly string[] },
+    options: { force?: boolean; names?: readonly string[]; tags?: readonly string[] },
     context: CallContext,
   ): Promise<{ template_id: string }>;
   /** Lists the caller's tags that prevent a deletion by the id. @throws AppError template_not_found */
-  listLostTags(id: string, context: CallContext): string[];
+  listLostTags(id: string, context: Pick<CallContext, "caller">): string[];
+  /**
+   * Checks what this node knows against a deletion without force, apart from users and tags.
+   * @throws AppError as `delete`
+   */
+  assertDeletable(id: string): void;
+  /** Checks that the name, labels and settings can be changed. @throws AppError as `label` */
+  assertEditable(id: string): void;
   /**
    * Changes the display name; a blank one removes it.
    * @throws AppError invalid_request, template_not_found, name_taken,

@@ -35,6 +35,20 @@ export function assertUnprotected(
   });
 }
 
+type IsAtWork = (deletion: NonNullable<TemplateRecord["deletion"]>) => boolean;
+
+/** @throws AppError as `claimDeletion` */
+export function assertClaimable(record: TemplateRecord, isAtWork: IsAtWork): void {
+  const { template_id: id, status, deletion } = record;
+  if (status === "PENDING" || status === "CREATING") {
+    throw inProgress(`${record.kind} ${id} is still being created`, record);
+  }
+  if (deletion !== undefined && isAtWork(deletion)) {
+    throw inProgress(`${record.kind} ${id} is being deleted by ${deletion.node_id}`, record);
+  }
+  if (status !== "DELETING") assertUnprotected(record);
+}
+
 /**
  * Returns the record as DELETING under this claim. Another node's deletion is taken over when
  * `isAtWork` says that nobody carries that attempt out any more.
@@ -44,17 +58,11 @@ export function assertUnprotected(
 export function claimDeletion(
   record: TemplateRecord,
   claim: DeletionClaim,
-  isAtWork: (deletion: NonNullable<TemplateRecord["deletion"]>) => boolean,
+  isAtWork: IsAtWork,
 ): TemplateRecord {
   const { template_id: id, status, deletion } = record;
   if (deletion?.id === claim.id) return record;
-  if (status === "PENDING" || status === "CREATING") {
-    throw inProgress(`${record.kind} ${id} is still being created`, record);
-  }
-  if (deletion !== undefined && isAtWork(deletion)) {
-    throw inProgress(`${record.kind} ${id} is being deleted by ${deletion.node_id}`, record);
-  }
-  if (status !== "DELETING") assertUnprotected(record);
+  assertClaimable(record, isAtWork);
   const from = status === "DELETING" ? (deletion?.from_status ?? "FAILED") : status;
   return {
     ...record,

@@ -4,6 +4,7 @@
  * and for comparing a bundle with the local records. docs/reference/bundle.md describes the
  * container format.
  */
+import { isInService } from "../records/template.ts";
 import { z } from "zod";
 import { MAX_SANDBOX_VOLUMES } from "../guest/volumes/volume.ts";
 import { AppError } from "../base/errors.ts";
@@ -322,4 +323,19 @@ export interface ImportRequest {
   readonly copies?: number;
   /** Peer ids of keys to accept besides those of the cluster's members. */
   readonly trust?: readonly string[];
+}
+
+/** @throws AppError wrong_status */
+export function assertExportable(
+  template: { readonly template_id: string; readonly kind: string; readonly status: string },
+  artifact: { readonly status: string } | undefined,
+): void {
+  const { template_id: id, kind, status } = template;
+  // The root filesystem of a template that has not booted may exist nowhere else.
+  const isRescued =
+    kind === "template" &&
+    (status === "PENDING" || status === "FAILED") &&
+    artifact?.status === "READY";
+  if (!isInService(template) && !isRescued)
+    throw new AppError("wrong_status", `${kind} ${id} is ${status}, not READY`);
 }

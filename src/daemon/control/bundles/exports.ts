@@ -7,7 +7,7 @@ import {
   BUNDLE_VERSION,
   ROOTFS_FILE,
   areAllUpgraded,
-  isInService,
+  assertExportable,
   portableArtifact,
   portableTemplate,
   timestampNow,
@@ -240,15 +240,8 @@ export function createExports(deps: ExportDeps) {
      */
     async open(record: TemplateRecord, options: OpenOptions = {}): Promise<Export> {
       const { signal } = options;
-      const { template_id: id, kind, status } = record;
-      // The root filesystem of a template that has not booted may exist nowhere else.
-      const isRescued =
-        kind === "template" &&
-        (status === "PENDING" || status === "FAILED") &&
-        records.get("artifact", record.artifact_id ?? "")?.status === "READY";
-      if (!isInService(record) && !isRescued) {
-        throw new AppError("wrong_status", `${kind} ${id} is ${status}, not READY`);
-      }
+      const { template_id: id, kind } = record;
+      assertExportable(record, records.get("artifact", record.artifact_id ?? ""));
       const artifact = requireArtifact(record);
       const signer = await deps.signer();
       const snapshot = kind === "snapshot" ? await exportSnapshotFiles(id, options) : undefined;

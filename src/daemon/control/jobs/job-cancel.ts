@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  assertActiveJob,
   isActiveJob,
   isAppError,
   timestampNow,
@@ -39,11 +40,7 @@ export function createCancelJob(deps: CancelDeps): CancelJob {
     const job = records.get("job", id);
     if (job === undefined)
       throw new AppError("job_not_found", `job ${JSON.stringify(id)} not found`);
-    if (!isActiveJob(job)) {
-      throw new AppError("job_not_active", `job ${id} has already ended ${job.status}`, {
-        meta: { status: job.status },
-      });
-    }
+    assertActiveJob(job);
     await records.update("job", id, (current) =>
       current === undefined || !isActiveJob(current)
         ? undefined

@@ -22,6 +22,8 @@ export interface LogRange {
   /** Sequence of a line. */
   readonly after?: number;
   readonly limit?: number;
+  /** Only that many of the newest lines, in place of `limit`. */
+  readonly last?: number;
 }
 
 export interface JobLog {
@@ -180,11 +182,12 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
       const after = options.after === undefined ? undefined : key(jobId, options.after);
       const rows = table.range({
         prefix: `${jobId}/`,
-        limit: options.limit ?? LIMITS.jobLogLines,
+        limit: options.last ?? options.limit ?? LIMITS.jobLogLines,
+        reverse: options.last !== undefined,
         ...(after === undefined ? {} : { after }),
       });
       for await (const [, value] of rows) lines.push(value as JobLogLine);
-      return lines;
+      return options.last === undefined ? lines : lines.reverse();
     },
     async flush(jobId) {
       await (jobId === undefined ? Promise.all(writing.values()) : writing.get(jobId));
@@ -232,16 +235,16 @@ export async function readClusterLog(
     ) => Promise<readonly JobLogLine[]>;
   },
   job: Pick<JobInfo, "job_id" | "submitted_to">,
-  options: { readonly after?: string; readonly limit?: number; readonly node?: string },
+  options: { readonly after?: string; readonly limit?: number; readonly last?: number; readonly node?: string },
 ): Promise<JobLogPage> {
-  const { after = "", limit = LIMITS.jobLogLines, node } = options;
+  const { after = "", limit = LIMITS.jobLogLines, last, node } = options;
   const nodeIds = node === undefined ? logKeepers(job, deps.self) : [node];
   const readTo = /^\d+$/.test(after)
     ? new Map(nodeIds.map((nodeId) => [nodeId, Number(after)]))
     : parseReadTo(after);
   const responses = await Promise.allSettled(
     nodeIds.map(async (nodeId) => {
-      const range = { after: readTo.get(nodeId) ?? 0, limit };
+      const range = last === undefined ? { after: readTo.get(nodeId) ?? 0, limit } : { last };
       const lines = await (nodeId === deps.self
         ? deps.jobLog.read(job.job_id, range)
         : deps.fetchLines(nodeId, job.job_id, range));
@@ -251,7 +254,7 @@ export async function readClusterLog(
   const items = responses
     .flatMap((response) => (response.status === "fulfilled" ? response.value : []))
     .sort((a, b) => a.line.sequence - b.line.sequence)
-    .slice(0, limit);
+    .slice(...(last === undefined ? [0, limit] : [-last]));
   for (const { nodeId, line } of items) readTo.set(nodeId, line.sequence);
   return {
     items: items.map(({ line }) => line),

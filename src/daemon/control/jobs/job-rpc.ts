@@ -17,7 +17,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
-import type { JobLog } from "./job-log.ts";
+import type { JobLog, LogRange } from "./job-log.ts";
 
 /** Keeps responses below the transport's frame limit. */
 const MAX_LINES = 2_000;
@@ -45,6 +45,8 @@ export const jobProtocol = defineProtocol({
         job_id: z.string(),
         after: z.number().int().nonnegative().optional(),
         limit: z.number().int().positive().max(MAX_LINES).optional(),
+        // A node that ignores this field sends its whole log.
+        last: z.number().int().positive().optional(),
       }),
       response: z.looseObject({ lines: z.array(logLineSchema) }),
     },
@@ -55,7 +57,7 @@ export interface JobRpc {
   jobLog(
     nodeId: string,
     jobId: string,
-    options: { after?: number; limit?: number },
+    options: LogRange,
   ): Promise<readonly JobLogLine[]>;
   credentials(job: JobRecord): Promise<RegistryCredentials | undefined>;
   manifest(nodeId: string, key: string): Promise<ManifestDocument | undefined>;
@@ -64,8 +66,8 @@ export interface JobRpc {
 export function createJobRpc(deps: RpcDeps): JobRpc {
   const client = createRpcClient(deps, jobProtocol);
   return {
-    async jobLog(nodeId, job_id, { after, limit = MAX_LINES }) {
-      const request = { job_id, after, limit: Math.min(limit, MAX_LINES) };
+    async jobLog(nodeId, job_id, { after, last, limit = MAX_LINES }) {
+      const request = { job_id, after, last, limit: Math.min(limit, MAX_LINES) };
       return (await client.call(nodeId, "job-log", request)).lines;
     },
     async manifest(nodeId, key) {
@@ -94,8 +96,8 @@ interface JobServerDeps extends NodeDeps<"records" | "transport" | "members"> {
 export function serveJobRpc(deps: JobServerDeps): void {
   const { transport, members, records, jobLog } = deps;
   serveRpc(transport, jobProtocol, {
-    "job-log": async ({ job_id, after, limit = MAX_LINES }) => ({
-      lines: await jobLog.read(job_id, { limit, ...(after === undefined ? {} : { after }) }),
+    "job-log": async ({ job_id, after, last, limit = MAX_LINES }) => ({
+      lines: await jobLog.read(job_id, { limit, after, last }),
     }),
     manifest({ key }) {
       const found = deps.findManifest?.(key);

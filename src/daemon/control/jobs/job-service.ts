@@ -53,6 +53,13 @@ export function createJobService(deps: JobServiceDeps): JobService {
     job,
     findSubject: () => deps.findSortable(job.resource_id),
   });
+  const mentions = (job: JobRecord, text: string): boolean => {
+    const requested = job.request?.display_name ?? job.display_name;
+    if (hasText(text, job.job_id, job.template_id, job.source_image_ref, requested)) return true;
+    // Lists show the present name of the job's template.
+    const { display_name, image_info, image_names = [] } = deps.findSortable(job.resource_id) ?? {};
+    return hasText(text, display_name, image_info, ...image_names);
+  };
   return {
     get,
     list({ limit, next_token, count_up_to, order, text, ...filter } = {}) {
@@ -67,14 +74,7 @@ export function createJobService(deps: JobServiceDeps): JobService {
           (status === undefined || job.status === status) &&
           maySee(filter, job) &&
           (id === undefined || job.template_id === id) &&
-          (text === undefined ||
-            hasText(
-              text,
-              job.job_id,
-              job.template_id,
-              job.source_image_ref,
-              job.request?.display_name ?? job.display_name,
-            )),
+          (text === undefined || mentions(job, text)),
       );
       const page = order
         ? takeSortedPage(rows, pageSize(limit), { order, next_token }, toSortable)

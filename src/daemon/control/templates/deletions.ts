@@ -15,6 +15,7 @@ import {
   SCANNED_PER_TURN,
   type TemplateRecord,
   type TemplateService,
+  assertClaimable,
   assertNoTagLost,
   assertUnprotected,
   claimDeletion,
@@ -72,6 +73,7 @@ export interface Deletions {
    * may have a ref does not respond)
    */
   remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }>;
+  readonly assertDeletable: TemplateService["assertDeletable"];
   /** Finishes deletions whose node has died, and ends templates that have outlived their job. */
   readonly unfinished: WorkKind;
 }
@@ -105,15 +107,29 @@ class ClusterDeletions implements Deletions {
 
   async remove(idOrName: string, options: RemoveOptions): Promise<{ template_id: string }> {
     if (await this.#dropUnreadable(idOrName)) return { template_id: idOrName };
-    const { template_id, variant_of = "" } = this.#deps.templates.get(idOrName);
-    if (listVariantIds(this.#deps.records.get("template", variant_of)).includes(template_id)) {
-      throw new AppError(
-        "template_in_use",
-        `${template_id} is a variant of ${variant_of}, and is deleted with that template`,
-      );
-    }
+    const { template_id } = this.#requireWhole(idOrName);
     await this.#perTemplate.run(template_id, () => this.#remove(template_id, options));
     return { template_id };
+  }
+
+  assertDeletable(idOrName: string): void {
+    const { template_id: id } = this.#requireWhole(idOrName);
+    const record = this.#deps.records.get("template", id);
+    assertUnprotected(record);
+    const active = this.#jobs(id).find(isActiveJob);
+    if (active !== undefined) throw beingMade(id, active.job_id);
+    if (record !== undefined) assertClaimable(record, (deletion) => this.#isAtWork(deletion));
+  }
+
+  /** @throws AppError template_not_found, template_in_use for a variant */
+  #requireWhole(idOrName: string): { template_id: string } {
+    const { template_id, variant_of = "" } = this.#deps.templates.get(idOrName);
+    if (!listVariantIds(this.#deps.records.get("template", variant_of)).includes(template_id))
+      return { template_id };
+    throw new AppError(
+      "template_in_use",
+      `${template_id} is a variant of ${variant_of}, and is deleted with that template`,
+    );
   }
 
   /**

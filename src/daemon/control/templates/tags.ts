@@ -2,6 +2,8 @@
 import {
   TEMPLATES_BY_NAME,
   AppError,
+  assertTaggable,
+  notTaggable,
   parseCommitRequest,
   parseStoredBuild,
   claimName,
@@ -99,7 +101,7 @@ export function createTagService(deps: TagDeps): TagService {
     const undo = (current: TagRecord | undefined) =>
       isLastChange(current, changeId) ? (before ?? DELETE) : UNCHANGED;
     await records.update("tag", name, undo, FINAL);
-    throw toNotServing(tag.template_id, "DELETING");
+    throw notTaggable(tag.template_id, "DELETING");
   };
   return {
     get,
@@ -142,9 +144,13 @@ export function createTagService(deps: TagDeps): TagService {
 /** Returns the part of the template service that changes a record without a job. */
 export function createTemplateEdits(
   deps: TagDeps,
-): Pick<TemplateService, "rename" | "label" | "protect" | "share" | "setSleep" | "setDurable"> {
+): Pick<TemplateService, "assertEditable" | "rename" | "label" | "protect" | "share" | "setSleep" | "setDurable"> {
   const { records, templates } = deps;
   return {
+    assertEditable(idOrName) {
+      const { template_id, variant_of: id = template_id } = templates.get(idOrName);
+      assertNotDeleting(records.get("template", id) ?? absent(records, id));
+    },
     async rename(idOrName, name, context) {
       const { template_id, variant_of: id = template_id } = templates.get(idOrName);
       const { kind, project } = records.get("template", id) ?? absent(records, id);
@@ -212,8 +218,8 @@ async function assertServes({ records, templates }: TagDeps, idOrName: string): 
   const { template_id, variant_of: id = template_id, status: known } = templates.get(idOrName);
   // Reads from a quorum, because the template may be about to be deleted.
   const { status = known } = (await records.read("template", id)) ?? {};
-  if (status === "READY" || status === "PARTIALLY_READY") return id;
-  throw toNotServing(id, status);
+  assertTaggable({ template_id: id, status });
+  return id;
 }
 
 /** Waits for a deletion in progress, which gives way if it sees the template's new tag. */
@@ -226,13 +232,6 @@ async function survivesDeletion({ records, clock }: TagDeps, templateId: string)
     await clock.sleep(DELETION.pollMs);
   }
 }
-
-const toNotServing = (id: string, status: string): AppError =>
-  new AppError(
-    "template_has_no_ready_replica",
-    `template ${id} is ${status}: a tag cannot point to it`,
-    { meta: { template_id: id, status } },
-  );
 
 const edit = (
   deps: TagDeps,
@@ -249,12 +248,16 @@ async function replace(
   const { template_id, variant_of: id = template_id } = templates.get(idOrName);
   const at = timestampNow(clock);
   const written = await records.update("template", id, (current) => {
-    if (current?.status === "DELETING") {
-      throw new AppError("template_attempt_in_progress", `${id} is being deleted`);
-    }
+    if (current !== undefined) assertNotDeleting(current);
     return current && { ...change(current), updated_at: at };
   });
   return templates.get(written?.template_id ?? absent(records, id));
+}
+
+/** @throws AppError template_attempt_in_progress */
+function assertNotDeleting({ template_id: id, status }: TemplateRecord): void {
+  if (status === "DELETING")
+    throw new AppError("template_attempt_in_progress", `${id} is being deleted`);
 }
 
 /** @throws AppError template_not_found */

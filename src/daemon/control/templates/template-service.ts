@@ -21,7 +21,7 @@ import {
   isAppError,
 } from "../../../domain/index.ts";
 import type { Collection } from "../artifacts/collection.ts";
-import { withoutRecord } from "../jobs/find-jobs.ts";
+import { listTemplateJobs, withoutRecord } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { deriveJobId } from "../jobs/repeated.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
@@ -56,7 +56,7 @@ export interface TemplateServiceDeps
   readonly templates: TemplateReads;
   readonly jobs: Pick<JobService, "get">;
   readonly builds: BuildRequestDeps["builds"];
-  readonly deletions: Pick<Deletions, "remove">;
+  readonly deletions: Pick<Deletions, "remove" | "assertDeletable">;
   readonly collection: Pick<Collection, "whyTemplate">;
   readonly checkLogin: TemplateService["checkLogin"];
   readonly inspectImage: (
@@ -212,10 +212,21 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
         deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
       return jobs.get(jobIds[0] ?? "");
     },
-    delete(id, { force = false, names = [id] }, { actor, caller }) {
+    async delete(id, { force = false, names = [id], tags = [] }, { actor, caller }) {
       const project = caller?.project;
-      const named = names.map((name) => qualifiedName(project, name.trim()));
+      const named = [...names, ...tags].map((name) => qualifiedName(project, name.trim()));
+      if (tags.length > 0) {
+        const template = templates.get(id);
+        named.push(qualifiedName(template.project, template.display_name));
+      }
       return deps.deletions.remove(id, { force, actor, project, named });
+    },
+    assertDeletable: (id) => deps.deletions.assertDeletable(id),
+    findImageRequest(id) {
+      const first = listTemplateJobs(records, templates.get(id).template_id).at(-1);
+      // The daemon has written the requests of variants and of templates with a purpose.
+      const isOfUser = first?.variant_of === undefined && first?.purpose === undefined;
+      return first?.operation === "CREATE" && isOfUser ? structuredClone(first.request) : undefined;
     },
     listLostTags(id, { caller }) {
       const template = records.get("template", templates.get(id).template_id);

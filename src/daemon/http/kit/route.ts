@@ -93,3 +93,10 @@ export const count = (min: number, max: number) =>
     .transform(Number)
     .refine((value) => value >= min && value <= max, `must be from ${min} to ${max}`)
     .openapi({ type: "integer", minimum: min, maximum: max });
+
+/** A parameter of a query with texts that are separated by commas. */
+export const commaList = z
+  .string()
+  .max(8_192)
+  .transform((text) => text.split(",").filter((part) => part !== ""));
+

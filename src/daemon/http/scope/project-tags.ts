@@ -27,7 +27,7 @@ function seenBy(scope: ProjectScope, tag: TagRecord): TagRecord | undefined {
 
 function listTags(
   scope: ProjectScope,
-  { limit = LIMITS.pageDefault, next_token, stem }: TagFilter,
+  { limit = LIMITS.pageDefault, next_token, stem, template_id }: TagFilter,
 ) {
   const items: TagRecord[] = [];
   let [after, last] = [next_token, ""];
@@ -37,6 +37,7 @@ function listTags(
       next_token: after,
       visible_to: scope.project,
       stem,
+      template_id,
     });
     for (const tag of page.items) {
       const seen = seenBy(scope, tag);

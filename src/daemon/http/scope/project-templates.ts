@@ -124,6 +124,9 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
         .delete(own(id), { names: [id], ...options }, context)
         .catch(scope.withoutOtherUsers),
     listLostTags: (id, context) => templates.listLostTags(templateId(id), context),
+    assertDeletable: (id) => templates.assertDeletable(own(id)),
+    assertEditable: (id) => templates.assertEditable(own(id)),
+    findImageRequest: (id) => templates.findImageRequest(own(id)),
     rename: async (id, name, context) => templates.rename(own(id), name, context),
     label: async (id, request, context) => templates.label(own(id), request, context),
     protect: async (id, isProtected, context) => templates.protect(own(id), isProtected, context),

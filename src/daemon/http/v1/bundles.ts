@@ -3,7 +3,7 @@ import { z } from "@hono/zod-openapi";
 import { parseTemplateId, MAX_COPIES, type ImportRequest } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
-import { flag, param, route, type Route } from "../kit/route.ts";
+import { commaList, flag, param, route, type Route } from "../kit/route.ts";
 import { ImportedView } from "./schemas.ts";
 import { BUNDLE_TYPE, sendBundle } from "../kit/bundle-files.ts";
 import { streamBundle } from "../kit/upload.ts";
@@ -50,11 +50,6 @@ const exportSnapshot = route(
   (deps, c) => send(deps, c, "snapshot"),
 );
 
-const listOfText = z
-  .string()
-  .max(8_192)
-  .transform((text) => text.split(",").filter((part) => part !== ""));
-
 const importBundle = route(
   {
     method: "post",
@@ -72,7 +67,7 @@ const importBundle = route(
         .describe("import under this id instead of the id in the bundle"),
       new_id: flag.optional().describe("import under a new id"),
       display_name: z.string().max(256).optional(),
-      distribution_scope: listOfText
+      distribution_scope: commaList
         .optional()
         .describe("nodes that may store the import, separated by commas"),
       on_demand: flag.optional().describe("only some nodes store the template's whole image"),
@@ -83,7 +78,7 @@ const importBundle = route(
         .max(MAX_COPIES)
         .optional()
         .describe("with on_demand: number of nodes that store the whole image"),
-      trust: listOfText
+      trust: commaList
         .optional()
         .describe("peer ids of additional trusted keys, besides the members'"),
     }),

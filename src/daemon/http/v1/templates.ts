@@ -2,7 +2,7 @@ import { z } from "@hono/zod-openapi";
 import { TEMPLATE_STATUSES, type PageRequest } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
-import { flag, param, route, type Route } from "../kit/route.ts";
+import { commaList, flag, param, route, type Route } from "../kit/route.ts";
 import {
   BuildTemplate,
   CommitTemplate,
@@ -303,6 +303,9 @@ const remove = route(
     tag,
     query: z.strictObject({
       force: flag.optional().describe("also cancels its running jobs, and gives up its tags"),
+      tags: commaList
+        .optional()
+        .describe("tags to give up, separated by commas; any other tag prevents the deletion"),
     }),
     responses: {
       200: {
@@ -312,7 +315,7 @@ const remove = route(
     },
   },
   async ({ services }, c, { query }) =>
-    json(await services.templates.delete(param(c), { force: query.force }, callContext(c))),
+    json(await services.templates.delete(param(c), query, callContext(c))),
 );
 
 export const templateRoutes: readonly Route[] = [
