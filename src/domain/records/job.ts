@@ -139,7 +139,10 @@ export const expectedDeadlineMs = (
     : Date.parse(job.updated_at) + timeLimitMs(job) - job.worked_ms;
 
 /** @throws AppError job_not_active */
-export function assertActiveJob(job: { job_id: string; status: (typeof JOB_STATUSES)[number] }): void {
+export function assertActiveJob(job: {
+  job_id: string;
+  status: (typeof JOB_STATUSES)[number];
+}): void {
   if (isActiveJob(job)) return;
   throw new AppError("job_not_active", `job ${job.job_id} has already ended ${job.status}`, {
     meta: { status: job.status },

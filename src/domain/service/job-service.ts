@@ -30,7 +30,10 @@ export interface JobService {
    * worked on the job or only from `node`. With `last`, only that many of the newest lines.
    * @throws AppError job_not_found, node_not_found
    */
-  log(id: string, options?: { after?: string; limit?: number; last?: number; node?: string }): Promise<JobLogPage>;
+  log(
+    id: string,
+    options?: { after?: string; limit?: number; last?: number; node?: string },
+  ): Promise<JobLogPage>;
   /** @throws AppError job_not_found, job_not_active */
   cancel(id: string, context: CallContext): Promise<JobInfo>;
 }

@@ -35,10 +35,16 @@ export function assertUnprotected(
   });
 }
 
+type Claimable = TemplateRecord & {
+  status: Exclude<TemplateRecord["status"], "PENDING" | "CREATING">;
+};
 type IsAtWork = (deletion: NonNullable<TemplateRecord["deletion"]>) => boolean;
 
 /** @throws AppError as `claimDeletion` */
-export function assertClaimable(record: TemplateRecord, isAtWork: IsAtWork): void {
+export function assertClaimable(
+  record: TemplateRecord,
+  isAtWork: IsAtWork,
+): asserts record is Claimable {
   const { template_id: id, status, deletion } = record;
   if (status === "PENDING" || status === "CREATING") {
     throw inProgress(`${record.kind} ${id} is still being created`, record);
@@ -60,9 +66,9 @@ export function claimDeletion(
   claim: DeletionClaim,
   isAtWork: IsAtWork,
 ): TemplateRecord {
-  const { template_id: id, status, deletion } = record;
-  if (deletion?.id === claim.id) return record;
+  if (record.deletion?.id === claim.id) return record;
   assertClaimable(record, isAtWork);
+  const { template_id: id, status, deletion } = record;
   const from = status === "DELETING" ? (deletion?.from_status ?? "FAILED") : status;
   return {
     ...record,

@@ -78,6 +78,8 @@ export interface Action<Subject = unknown, Result = unknown> {
   readonly tone?: "primary" | "danger";
   /** The form has many inputs, and opens as a page instead of a dialog. */
   readonly isLong?: true;
+  /** The browser itself sends the form, and a route of its own passes the file on. */
+  readonly transfer?: "download" | "upload";
   /** Offers the action for the ticked rows of its section's list. */
   readonly selection?: { readonly effect: string; inputs?(visitor: Visitor): readonly Input[] };
   /** Returns why the daemon would refuse the action. It is asked for each link, so it must be fast. */

@@ -7,10 +7,20 @@ import { FILE_ACTIONS } from "./files.ts";
 import { RUN_ACTIONS } from "./run.ts";
 import { SANDBOX_ACTIONS } from "./sandboxes.ts";
 import { SNAPSHOT_ACTIONS } from "./snapshots.ts";
+import { BUNDLE_ACTIONS } from "./bundles.ts";
+import { COMPAT_ACTIONS } from "./compat.ts";
+import { TAG_ACTIONS } from "./tags.ts";
+import { JOB_ACTIONS } from "./template-jobs.ts";
+import { TEMPLATE_ACTIONS } from "./templates.ts";
 import { SECRET_ACTIONS } from "./secrets.ts";
 import { STORAGE_ACTIONS } from "./storage.ts";
 
 const AREAS: readonly Readonly<Record<string, Action>>[] = [
+  JOB_ACTIONS,
+  TEMPLATE_ACTIONS,
+  TAG_ACTIONS,
+  BUNDLE_ACTIONS,
+  COMPAT_ACTIONS,
   TOKEN_ACTIONS,
   CLUSTER_ACTIONS,
   NODE_ACTIONS,

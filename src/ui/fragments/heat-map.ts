@@ -1,6 +1,6 @@
 /** Table of templates by nodes. Every cell shows its state as text and symbol. */
 import type { TemplateCompatRow, TemplateNodeCompat } from "../../domain/index.ts";
-import { cellReason, matrixColumns, MEANINGS } from "../models/compat.ts";
+import { cellReason, compatPath, matrixColumns, MEANINGS } from "../models/compat.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
 import { status } from "../frame/status.ts";
@@ -9,9 +9,6 @@ import { statusMark } from "../frame/bits.ts";
 
 /** Up to this many columns, cells contain words. Otherwise they contain first letters. */
 const WORDY = 6;
-
-export const compatHref = (templateId: string): string =>
-  `/ui/compat/${encodeURIComponent(templateId)}`;
 
 /** Cells without a problem have no link, because the row's heading leads to the details. */
 function cell(
@@ -23,7 +20,7 @@ function cell(
   const { word, tone, shape } = status(compat.compat_status);
   const text = short && compat.compat_status !== "OK" ? word.charAt(0) : word;
   if (compat.compat_status === "OK") return html`<td class="${tone}">${icon(shape)}${text}</td>`;
-  const href = `${compatHref(row.template_id)}#node-${compat.node_id}`;
+  const href = `${compatPath(row.template_id)}#node-${compat.node_id}`;
   return html`<td class="${tone}">
     <a href="${href}" aria-label="${word}" title="${cellReason(compat)}">${icon(shape)}${text}</a>
   </td>`;
@@ -64,9 +61,9 @@ export function heatMap(rows: readonly TemplateCompatRow[]): Html {
 
 function line(row: TemplateCompatRow, nodes: readonly string[], short: boolean): Html {
   const cells = new Map(row.nodes.map((node) => [node.node_id, node]));
-  return html`<tr>
+  return html`<tr id="compat-${row.template_id}">
     <th scope="row">
-      <a class="row" href="${compatHref(row.template_id)}">${templateName(row)}</a>
+      <a class="row" href="${compatPath(row.template_id)}">${templateName(row)}</a>
       ${row.kind === "snapshot" ? html`<span class="sub">snapshot</span>` : nothing}
     </th>
     <td>${statusMark(status(row.overall))}</td>

@@ -1,39 +1,36 @@
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { JOB_ACTIONS } from "../actions/template-jobs.ts";
+import { findTemplate } from "../models/lookups.ts";
 import type { JobInfo } from "../../domain/index.ts";
-import { expectedDeadlineMs, hasDeadline, isActiveJob } from "../../domain/index.ts";
-import { html, nothing, type Html } from "../frame/html.ts";
+import { expectedDeadlineMs, hasDeadline } from "../../domain/index.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
 import { formatSize, shortDigest, shortJob } from "../frame/format.ts";
 import { sentenceCase, status } from "../frame/status.ts";
-import { jobSentence } from "../models/templates.ts";
-import { confirmLink, copyable, facts, statusMark, timeAgo, warningText } from "../frame/bits.ts";
+import { jobSentence } from "../models/jobs.ts";
+import { copyable, facts, pageHead, statusMark, timeAgo, warningText } from "../frame/bits.ts";
 
 /** Title of the page and of its browser tab. */
 export const jobTitle = (job: JobInfo): string =>
   `${status(job.status).word}: job ${shortJob(job.job_id)}`;
 
-/** Id: `job-head-JOB`. */
-export const jobHead = (job: JobInfo, now: number): Html => {
-  const state = status(job.status);
-  return html`<div
-    class="head"
-    id="job-head-${job.job_id}"
-    data-title="${jobTitle(job)}"
-    data-tone="${state.tone}"
-  >
-    <div>
-      <p class="crumb"><a href="/ui/jobs">Jobs</a></p>
-      <h1>${sentenceCase(job.operation)} job ${shortJob(job.job_id)} ${statusMark(state)}</h1>
-      <p class="lead">${jobSentence(job, now)}</p>
-      ${warningText(job)}
-    </div>
-    <div class="acts">
-      ${
-        isActiveJob(job) && job.cancel_requested !== true
-          ? confirmLink(`/ui/jobs/${job.job_id}/cancel`, "Cancel job", "danger")
-          : nothing
-      }
-    </div>
-  </div>`;
-};
+export function jobHead(job: JobInfo, visitor: Visitor): Html {
+  const failed = job.status === "FAILED" && findTemplate(visitor.services, job.template_id);
+  return join([
+    pageHead({
+      title: html`${sentenceCase(job.operation)} job ${shortJob(job.job_id)}
+      ${statusMark(status(job.status))}`,
+      lead: jobSentence(job, visitor.now),
+      crumb: { href: "/ui/jobs", text: "Jobs" },
+      actions: join([
+        failed ? actionLink(JOB_ACTIONS.retry, failed, visitor) : nothing,
+        failed ? actionLink(JOB_ACTIONS.redo, failed, visitor) : nothing,
+        actionLink(JOB_ACTIONS.cancel, job, visitor),
+      ]),
+    }),
+    warningText(job),
+  ]);
+}
 
 /** Id: `job-facts-JOB`. */
 export const jobFacts = (job: JobInfo, now: number): Html =>

@@ -2,7 +2,7 @@ import type { JobInfo } from "../../domain/index.ts";
 import { isActiveJob, reachedPercent } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon, type IconName } from "../frame/icons.ts";
-import { jobNext, phaseSteps, progressText, type PhaseStep } from "../models/templates.ts";
+import { jobNext, phaseSteps, progressText, type PhaseStep } from "../models/jobs.ts";
 import { status } from "../frame/status.ts";
 
 const STEP_ICONS: Readonly<Record<PhaseStep["state"], IconName>> = {

@@ -4,7 +4,7 @@ import { shortenImage } from "../../domain/core.ts";
 import { html, type Html } from "../frame/html.ts";
 import { formatDuration, parseTime, shortJob } from "../frame/format.ts";
 import { sentenceCase, status } from "../frame/status.ts";
-import { phaseWord } from "../models/templates.ts";
+import { phaseWord } from "../models/jobs.ts";
 import { statusMark, timeAgo } from "../frame/bits.ts";
 import { progressBar } from "./job-progress.ts";
 import { failureNote, fitted, linkCell, notesCell } from "./cells.ts";

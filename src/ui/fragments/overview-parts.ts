@@ -8,6 +8,9 @@ import { commandBox, emptyState, prose, tile, timeAgo } from "../frame/bits.ts";
 import type { JobNameLookup } from "./job-row.ts";
 import { andMore } from "./lists.ts";
 import { jobTable, templateTable } from "./tables.ts";
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { JOB_ACTIONS } from "../actions/template-jobs.ts";
 
 /** For example `3 succeeded · 1 failed`. */
 function endedText({ READY = 0, FAILED = 0 }: Overview["jobs"]): string {
@@ -140,22 +143,18 @@ export const activeJobs = (jobs: readonly JobInfo[], getName: JobNameLookup, now
     ${andMore(jobs.length, MAX_JOBS, "/ui/jobs")}
   </section>`;
 
-export function recentTemplates(
-  templates: readonly TemplateInfo[],
-  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
-  now: number,
-): Html {
+export function recentTemplates(templates: readonly TemplateInfo[], visitor: Visitor): Html {
   return html`<section id="recent-templates">
     <h2>Newest templates</h2>
-    ${templates.length === 0 ? noTemplates() : templateTable(templates, findTemplateJob, now)}
+    ${templates.length === 0 ? noTemplates(visitor) : templateTable(templates, visitor)}
   </section>`;
 }
 
 /** Explains templates, and the two ways to create the first one. */
-export const noTemplates = (): Html =>
+export const noTemplates = (visitor: Visitor): Html =>
   emptyState(
     "No templates yet",
     "A template is an OCI image that was turned into a root filesystem, booted once and snapshotted.",
-    html`<p><a class="btn primary" href="/ui/templates/new">New template</a></p>
+    html`<p>${actionLink(JOB_ACTIONS.create, undefined, visitor)}</p>
       ${commandBox(commandLines.create(), "Or")}`,
   );

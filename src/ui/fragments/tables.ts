@@ -1,4 +1,7 @@
 /** Tables of rows. The rows have the ids. */
+import type { Visitor } from "../frame/visitor.ts";
+import { findJob } from "../models/lookups.ts";
+import { listHealthy } from "../models/replicas.ts";
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import type { Sorting } from "../models/sorting.ts";
@@ -55,18 +58,21 @@ export const table = (
     </table>
   </div>`;
 
-export const templateTable = (
+export function templateTable(
   templates: readonly TemplateInfo[],
-  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
-  now: number,
+  { services, now }: Visitor,
   sorting?: Sorting,
-): Html =>
-  table(
+): Html {
+  const healthy = listHealthy(services.nodes.list());
+  return table(
     "Templates",
     ["Status", "Template", "Image", "Notes", "Replicas", "Size", "Changed"],
-    templates.map((template) => templateRow(template, findTemplateJob(template), now)),
+    templates.map((template) =>
+      templateRow(template, findJob(services, template.job_id), healthy, now),
+    ),
     { sorting, hasLines: true },
   );
+}
 
 export const jobTable = (
   jobs: readonly JobInfo[],

@@ -1,20 +1,23 @@
 /** Tags of a template, and the history of a tag. */
-import { describeStatus } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { TAG_ACTIONS } from "../actions/tags.ts";
+import { count } from "../frame/format.ts";
+import { findTemplate } from "../models/lookups.ts";
+import { LIMITS, describeStatus, previousTarget } from "../../domain/index.ts";
 import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
-import { previousTemplateId, taggedText, type FindTemplate } from "../models/tags.ts";
-import { confirmLink, statusMark, timeAgo } from "../frame/bits.ts";
+import { tagPath } from "../models/tags.ts";
+import { statusMark, timeAgo } from "../frame/bits.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { andMore } from "./lists.ts";
 import { table } from "./tables.ts";
 import { templateName } from "../models/templates.ts";
 import { type SortColumns, type Sorting, byText, byTime } from "../models/sorting.ts";
 
-export const tagPath = (name: string): string => `/ui/tags/${encodeURIComponent(name)}`;
-
-const templateLink = (id: string, find: FindTemplate): Html => {
-  const template = find(id);
+const templateLink = (id: string, visitor: Visitor): Html => {
+  const template = findTemplate(visitor.services, id);
   if (template === undefined)
     return html`<code class="dim">${id}</code> <span class="sub">gone</span>`;
   const path = `/ui/templates/${id}`;
@@ -29,23 +32,19 @@ export const actorLink = (actor: string): Html =>
     ? html`<a href="/ui/jobs/${actor.slice(4)}"><code>job:${actor.slice(4, 12)}</code></a>`
     : html`<code>${actor}</code>`;
 
-const rollbackLink = (tag: TagRecord): Html =>
-  previousTemplateId(tag) === undefined
-    ? nothing
-    : confirmLink(`${tagPath(tag.name)}/rollback`, "Roll back", "small");
+const rollbackLink = (tag: TagRecord, visitor: Visitor): Html =>
+  actionLink(TAG_ACTIONS.rollback, tag, visitor, { look: "small" });
 
 /** Tags that point to a template, or would after a rollback. Id: `tags-TEMPLATE`. */
-export function templateTags(
-  template: TemplateInfo,
-  tags: readonly TagRecord[],
-  find: FindTemplate,
-  now: number,
-): Html {
+export function templateTags(template: TemplateInfo, visitor: Visitor): Html {
   const id = template.template_id;
+  const { items: tags } = visitor.services.tags.list({ template_id: id, limit: LIMITS.pageMax });
   const here = tags.filter((tag) => tag.template_id === id);
-  const back = tags.filter((tag) => tag.template_id !== id && previousTemplateId(tag) === id);
+  const back = tags.filter((tag) => tag.template_id !== id && previousTarget(tag) === id);
   return html`<div id="tags-${id}" class="answer">
-    <p class="lead">${taggedText(here.length)}</p>
+    <p class="lead">
+      ${here.length === 0 ? "No tag points to it, so sandboxes refer to it by its id." : `${count(here.length, "tag points", "tags point")} to it.`}
+    </p>
     ${
       here.length + back.length === 0
         ? nothing
@@ -54,27 +53,28 @@ export function templateTags(
             ["Tag", "Points to", "Since", "By", "Action"],
             [...here, ...back].slice(0, PAGE_ROWS).map(
               (tag) =>
-                html`<tr>
+                html`<tr id="tag-${tag.name}">
                   <th scope="row"><a href="${tagPath(tag.name)}">${tag.name}</a></th>
                   <td>
-                    ${tag.template_id === id ? "this one" : templateLink(tag.template_id, find)}
+                    ${tag.template_id === id ? "this one" : templateLink(tag.template_id, visitor)}
                     ${
                       tag.template_id === id
                         ? nothing
                         : html`<div class="sub">would return here on a rollback</div>`
                     }
                   </td>
-                  <td class="num">${timeAgo(tag.history.at(-1)?.at ?? tag.updated_at, now)}</td>
+                  <td class="num">
+                    ${timeAgo(tag.history.at(-1)?.at ?? tag.updated_at, visitor.now)}
+                  </td>
                   <td>${actorLink(tag.history.at(-1)?.actor ?? "")}</td>
-                  <td>${rollbackLink(tag)}</td>
+                  <td>${rollbackLink(tag, visitor)}</td>
                 </tr>`,
             ),
           )
     }
     ${andMore(here.length + back.length, PAGE_ROWS, `/ui/tags?text=${id}`)}
     <p>
-      <a class="btn small" href="/ui/promote?template=${id}">Promote</a>
-      <span class="sub">make a tag point at it</span>
+      ${actionLink(TAG_ACTIONS.promote, template, visitor, { look: "small", query: { template: id } })}
     </p>
   </div>`;
 }
@@ -84,28 +84,23 @@ export const TAG_COLUMNS: SortColumns<TagRecord> = {
   Moved: byTime((tag) => tag.updated_at),
 };
 
-export const tagTable = (
-  tags: readonly TagRecord[],
-  find: FindTemplate,
-  now: number,
-  sorting: Sorting,
-): Html =>
+export const tagTable = (tags: readonly TagRecord[], visitor: Visitor, sorting: Sorting): Html =>
   table(
     "Tags",
     ["Tag", "Points to", "Status", "Before that", "Moved"],
     tags.map((tag) => {
-      const before = previousTemplateId(tag);
-      const template = find(tag.template_id);
-      return html`<tr>
+      const before = previousTarget(tag);
+      const template = findTemplate(visitor.services, tag.template_id);
+      return html`<tr id="tag-${tag.name}">
         <th scope="row"><a class="row" href="${tagPath(tag.name)}">${tag.name}</a></th>
-        <td>${templateLink(tag.template_id, find)}</td>
+        <td>${templateLink(tag.template_id, visitor)}</td>
         <td>${template === undefined ? nothing : statusMark(status(describeStatus(template)))}</td>
         <td>
-          ${before === undefined ? html`<span class="dim">–</span>` : templateLink(before, find)}
-          <div>${rollbackLink(tag)}</div>
+          ${before === undefined ? html`<span class="dim">–</span>` : templateLink(before, visitor)}
+          <div>${rollbackLink(tag, visitor)}</div>
         </td>
         <td class="num actor">
-          ${timeAgo(tag.updated_at, now)}
+          ${timeAgo(tag.updated_at, visitor.now)}
           <div>${actorLink(tag.history.at(-1)?.actor ?? "")}</div>
         </td>
       </tr>`;
@@ -114,7 +109,7 @@ export const tagTable = (
   );
 
 /** Previous templates of the tag, newest first. */
-export const tagHistory = (tag: TagRecord, find: FindTemplate, now: number): Html =>
+export const tagHistory = (tag: TagRecord, visitor: Visitor): Html =>
   table(
     "History",
     ["Pointed at", "How", "By", "When"],
@@ -122,12 +117,12 @@ export const tagHistory = (tag: TagRecord, find: FindTemplate, now: number): Htm
       (step, index) =>
         html`<tr>
           <th scope="row">
-            ${templateLink(step.template_id, find)}
+            ${templateLink(step.template_id, visitor)}
             ${index === 0 ? html`<span class="st ok">now</span>` : nothing}
           </th>
           <td>${step.rollback === true ? "Rolled back" : "Promoted"}</td>
           <td>${actorLink(step.actor)}</td>
-          <td class="num">${timeAgo(step.at, now)}</td>
+          <td class="num">${timeAgo(step.at, visitor.now)}</td>
         </tr>`,
     ),
   );

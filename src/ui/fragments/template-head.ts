@@ -1,3 +1,9 @@
+import { type Action, actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { BUNDLE_ACTIONS } from "../actions/bundles.ts";
+import { JOB_ACTIONS } from "../actions/template-jobs.ts";
+import { TEMPLATE_ACTIONS } from "../actions/templates.ts";
+import { listHealthy, templateSentence } from "../models/replicas.ts";
 import {
   describeStatus,
   DEFAULT_ARCHITECTURE,
@@ -5,15 +11,15 @@ import {
   type TemplateInfo,
   formatArchitectures,
 } from "../../domain/index.ts";
-import { DEFAULT_COPIES, durationText, isActiveJob, isShared } from "../../domain/index.ts";
+import { DEFAULT_COPIES, durationText, isShared } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, shortDigest, shortJob } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
 import type { LeaderView } from "../models/cluster.ts";
 import { userLabels } from "../models/labels.ts";
-import { contentBytes, sleepText, templateName, templateSentence } from "../models/templates.ts";
+import { contentBytes, sleepText, templateName } from "../models/templates.ts";
 import {
-  confirmLink,
+  pageHead,
   copyable,
   facts,
   protectedMark,
@@ -28,75 +34,56 @@ import { labelLinks } from "./labels.ts";
 export const templateTitle = (template: TemplateInfo): string =>
   `${status(describeStatus(template)).word}: ${templateName(template)}`;
 
-function actions(template: TemplateInfo, job: JobInfo | undefined): Html {
-  const base = `/ui/templates/${template.template_id}`;
-  const ready = ["READY", "PARTIALLY_READY"].includes(template.status);
-  const active = job !== undefined && isActiveJob(job);
+const { run, rename, labels, protect, unprotect, share, unshare, sleep, remove } = TEMPLATE_ACTIONS;
+
+export function templateHead(
+  template: TemplateInfo,
+  job: JobInfo | undefined,
+  visitor: Visitor,
+): Html {
+  const healthy = listHealthy(visitor.services.nodes.list());
+  const links = [run, JOB_ACTIONS.retry, JOB_ACTIONS.redo, BUNDLE_ACTIONS.download, remove];
   return join([
-    ready ? confirmLink(`${base}/run`, "Run sandbox", "primary") : nothing,
-    active && job.cancel_requested !== true
-      ? confirmLink(`/ui/jobs/${job.job_id}/cancel`, "Cancel job", "danger")
-      : nothing,
-    active || template.status === "DELETING"
-      ? nothing
-      : html`<a class="btn" href="${base}/redo">Redo</a>`,
-    ready ? confirmLink(`${base}/export`, "Export") : nothing,
-    active || template.status === "DELETING"
-      ? nothing
-      : confirmLink(`${base}/delete`, "Delete", "danger"),
+    pageHead({
+      title: html`${templateName(template)} ${statusMark(status(describeStatus(template)))}
+      ${protectedMark(template)}`,
+      lead: templateSentence(template, job, healthy, visitor.now),
+      crumb: { href: "/ui/templates", text: "Templates" },
+      actions: join([
+        ...links.map((action) => actionLink(action, template, visitor)),
+        job === undefined ? nothing : actionLink(JOB_ACTIONS.cancel, job, visitor),
+      ]),
+    }),
+    warningText(template),
   ]);
 }
 
-/** Id: `template-head-TEMPLATE`. */
-export function templateHead(template: TemplateInfo, job: JobInfo | undefined, now: number): Html {
-  const state = status(describeStatus(template));
-  return html`<div
-    class="head"
-    id="template-head-${template.template_id}"
-    data-title="${templateTitle(template)}"
-    data-tone="${state.tone}"
-  >
-    <div>
-      <p class="crumb"><a href="/ui/templates">Templates</a></p>
-      <h1>${templateName(template)} ${statusMark(state)} ${protectedMark(template)}</h1>
-      <p class="lead">${templateSentence(template, job, now)}</p>
-      ${warningText(template)}
-    </div>
-    <div class="acts">${actions(template, job)}</div>
-  </div>`;
-}
-
 /** A value with a link to the form that changes it. */
-const editable = (value: Html | string, href: string, verb: string): Html =>
-  html`<span class="edit">${value} ${confirmLink(href, verb, "small")}</span>`;
+const editable = (
+  value: Html | string,
+  action: Action<TemplateInfo>,
+  template: TemplateInfo,
+  visitor: Visitor,
+): Html =>
+  html`<span class="edit"
+    >${value} ${actionLink(action, template, visitor, { look: "small" })}</span
+  >`;
 
-/** Values that operators set, with links to their forms. */
-export function editFacts(
-  id: string,
-  of: {
-    readonly display_name: string;
-    readonly labels?: Readonly<Record<string, string>>;
-    readonly protected: boolean;
-  },
-): [string, Html | undefined][] {
-  const base = `/ui/templates/${id}`;
-  const { labels } = of;
+/** Values of a template or snapshot that operators set, with links to their forms. */
+export function editFacts(template: TemplateInfo, visitor: Visitor): [string, Html | undefined][] {
+  const hasLabels = Object.keys(userLabels(template.labels)).length > 0;
+  const shownLabels = hasLabels ? labelLinks("templates", template.labels) : "none";
   return [
-    ["Name", editable(of.display_name || "none", `${base}/rename`, "Rename")],
+    ["Name", editable(template.display_name || "none", rename, template, visitor)],
     [
       "Labels",
-      labels &&
-        editable(
-          Object.keys(userLabels(labels)).length > 0 ? labelLinks("templates", labels) : "none",
-          `${base}/labels`,
-          "Edit labels",
-        ),
+      template.kind === "template" ? editable(shownLabels, labels, template, visitor) : undefined,
     ],
     [
       "Deletion",
-      of.protected
-        ? editable("protected", `${base}/unprotect`, "Unprotect")
-        : editable("not protected", `${base}/protect`, "Protect"),
+      template.protected
+        ? editable("protected", unprotect, template, visitor)
+        : editable("not protected", protect, template, visitor),
     ],
   ];
 }
@@ -124,33 +111,25 @@ const leaderText = (leader: LeaderView, now: number): Html =>
   html`<a href="/ui/nodes/${leader.node_id}">${leader.node_id}</a>, epoch ${leader.epoch}, since
     ${timeAgo(leader.since, now)}`;
 
-function sharing(template: TemplateInfo): Html {
-  const base = `/ui/templates/${template.template_id}`;
-  return isShared(template)
-    ? editable("with all projects", `${base}/unshare`, "Stop sharing")
-    : editable("no", `${base}/share`, "Share");
-}
-
 /** Id: `template-facts-TEMPLATE`. */
 export const templateFacts = (
   template: TemplateInfo,
   job: JobInfo | undefined,
   leader: LeaderView | undefined,
-  now: number,
+  visitor: Visitor,
 ): Html =>
   html`<div id="template-facts-${template.template_id}">
     ${facts([
       ["Template", copyable(template.template_id)],
-      ...editFacts(template.template_id, template),
+      ...editFacts(template, visitor),
       ["Project", template.project],
-      ["Shared", sharing(template)],
       [
-        "Sandboxes sleep",
-        html`<span class="edit"
-          >${sleepText(template)}
-          <a class="btn small" href="/ui/templates/${template.template_id}/sleep">Change</a></span
-        >`,
+        "Shared",
+        isShared(template)
+          ? editable("with all projects", unshare, template, visitor)
+          : editable("no", share, template, visitor),
       ],
+      ["Sandboxes sleep", editable(sleepText(template), sleep, template, visitor)],
       [
         "On demand",
         template.on_demand === true
@@ -193,7 +172,7 @@ export const templateFacts = (
       ],
       [
         "Leader",
-        leader === undefined ? "none, because no job is running" : leaderText(leader, now),
+        leader === undefined ? "none, because no job is running" : leaderText(leader, visitor.now),
       ],
       ["Instance type", unusualType(template.instance_type)],
       ["Version", template.version],
@@ -212,7 +191,7 @@ export const templateFacts = (
               ><code>${shortJob(template.job_id)}</code></a
             >`,
       ],
-      ["Created", timeAgo(template.created_at, now)],
-      ["Changed", timeAgo(template.updated_at, now)],
+      ["Created", timeAgo(template.created_at, visitor.now)],
+      ["Changed", timeAgo(template.updated_at, visitor.now)],
     ])}
   </div>`;

@@ -1,25 +1,20 @@
+import { type HealthyNodes, replicaCounts, replicaViews } from "../models/replicas.ts";
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
 import { describeStatus, isActiveJob } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
 import { formatSize } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
-import {
-  contentBytes,
-  imageText,
-  replicaCounts,
-  replicaViews,
-  templateName,
-} from "../models/templates.ts";
+import { contentBytes, imageText, templateName } from "../models/templates.ts";
 import { statusMark, timeAgo } from "../frame/bits.ts";
 import { failureNote, fitted, labelNotes, nameCell, notesCell, ownerNote } from "./cells.ts";
 import { progressBar } from "./job-progress.ts";
 
 /** Shows for example `7/8`, with one shape per node for up to eight nodes. */
-function replicaStrip(template: TemplateInfo): Html {
-  const { ready, wanted } = replicaCounts(template);
+function replicaStrip(template: TemplateInfo, healthy: HealthyNodes): Html {
+  const { ready, wanted } = replicaCounts(template, healthy);
   if (wanted === 0) return html`<span class="dim">–</span>`;
-  const shapes = replicaViews(template).slice(0, 8);
+  const shapes = replicaViews(template, healthy).slice(0, 8);
   return html`<span class="strip"
     >${ready}/${wanted}${join(
       shapes.map((view) => html`<i class="${view.actual.tone}">${icon(view.actual.shape)}</i>`),
@@ -41,7 +36,12 @@ function sizeCell(template: TemplateInfo): Html {
 }
 
 /** Id: `template-row-TEMPLATE`. */
-export function templateRow(template: TemplateInfo, job: JobInfo | undefined, now: number): Html {
+export function templateRow(
+  template: TemplateInfo,
+  job: JobInfo | undefined,
+  healthy: HealthyNodes,
+  now: number,
+): Html {
   const { template_id: id } = template;
   const name = templateName(template);
   const notes = [
@@ -58,7 +58,7 @@ export function templateRow(template: TemplateInfo, job: JobInfo | undefined, no
       ${job !== undefined && isActiveJob(job) ? progressBar(job) : fitted(imageText(template))}
     </td>
     ${notesCell(notes)}
-    <td>${replicaStrip(template)}</td>
+    <td>${replicaStrip(template, healthy)}</td>
     <td>${sizeCell(template)}</td>
     <td>${timeAgo(template.updated_at, now)}</td>
   </tr>`;

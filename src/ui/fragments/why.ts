@@ -4,7 +4,9 @@ import type { ArtifactWhy, RuntimeRefList, TemplateWhy } from "../../domain/inde
 import { count, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { nodeStatus, status } from "../frame/status.ts";
-import { notReady, phaseWord, sentence } from "../models/templates.ts";
+import { phaseWord } from "../models/jobs.ts";
+import { notReady } from "../models/replicas.ts";
+import { sentence } from "../models/templates.ts";
 import { statusMark, timeAgo } from "../frame/bits.ts";
 import { shortList } from "../models/redo.ts";
 import { andMore } from "./lists.ts";

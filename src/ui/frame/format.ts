@@ -78,3 +78,11 @@ export function shortDigest(digest: string, keep = 12): string {
 
 /** Shortens a job's id, which begins with `op-` or is a UUID, to its distinguishing prefix. */
 export const shortJob = (id: string): string => id.slice(0, id.startsWith("op-") ? 11 : 8);
+
+const LISTED = 12;
+
+/** Returns the first dozen names and the number of the others. */
+export function shortList(names: readonly string[]): string {
+  const more = names.length - LISTED;
+  return names.slice(0, LISTED).join(", ") + (more > 0 ? ` and ${more} more` : "");
+}

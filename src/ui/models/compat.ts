@@ -1,5 +1,7 @@
-/** Texts about compat, and the effects of its actions. Pure. */
+/** Texts about compat. */
+import { AppError } from "../../domain/index.ts";
 import type {
+  Services,
   CompatPreview,
   ResnapshotView,
   TemplateCompatMatrix,
@@ -62,61 +64,25 @@ export function cellReason(cell: TemplateNodeCompat): string {
 export const matrixColumns = (rows: readonly TemplateCompatRow[]): string[] =>
   [...new Set(rows.flatMap(({ nodes }) => nodes.map(({ node_id }) => node_id)))].sort();
 
-const nodesThat = (
-  row: TemplateCompatRow | undefined,
-  status: TemplateNodeCompat["compat_status"],
+/** Lists the healthy nodes on which the template's replica has that state. */
+export const nodesThatAre = (
+  row: TemplateCompatRow,
+  state: TemplateNodeCompat["compat_status"],
 ): string[] =>
-  (row?.nodes ?? [])
-    .filter((cell) => cell.healthy && cell.compat_status === status)
-    .map(({ node_id }) => node_id);
+  row.nodes.flatMap((cell) => (cell.healthy && cell.compat_status === state ? cell.node_id : []));
 
-export interface ActionPlan {
-  readonly nodes: readonly string[];
-  readonly effects: readonly string[];
-  /** Reason why the action is impossible; absent if it is possible. */
-  readonly blocked?: string;
-}
+export const compatPath = (templateId: string): string =>
+  `/ui/compat/${encodeURIComponent(templateId)}`;
 
-/** Describes adopting the nodes' versions as those of their replicas. */
-export function adoptPlan(row: TemplateCompatRow | undefined): ActionPlan {
-  const nodes = nodesThat(row, "UNKNOWN");
-  const stale = nodesThat(row, "STALE").length;
-  return {
-    nodes,
-    effects: [
-      `Its replicas on ${nodes.join(", ") || "no node"} will count as made with the versions that ` +
-        "their node has now. Do this only if you know that it is true.",
-      "Nodes with unknown versions are skipped.",
-      ...(stale === 0 ? [] : [`Stale replicas stay stale: ${count(stale, "replica")}.`]),
-    ],
-    ...(nodes.length > 0 ? {} : { blocked: "No replica on a healthy node has an unknown state." }),
-  };
-}
-
-/** Describes making a template's stale replicas again from the existing root filesystem. */
-export function resnapshotPlan(
-  row: TemplateCompatRow | undefined,
-  drained: ReadonlySet<string>,
-): ActionPlan {
-  const nodes = nodesThat(row, "STALE").filter((node) => !drained.has(node));
-  const blocked =
-    row?.kind === "snapshot"
-      ? "A snapshot has the memory of one sandbox at one moment, so it cannot be made again."
-      : nodes.length === 0
-        ? "No healthy, undrained node has a stale replica."
-        : undefined;
-  return {
-    nodes,
-    effects: [
-      `It is booted and snapshotted again on ${nodes.join(", ") || "no node"}, with the versions ` +
-        "of today. The root filesystem stays unchanged.",
-      "Existing replicas stay until the sandboxes that use them have ended.",
-      ...((row?.origin_sandbox_id ?? "") !== ""
-        ? ["It was made from a sandbox. Its programs start again, without their previous memory."]
-        : []),
-    ],
-    ...(blocked === undefined ? {} : { blocked }),
-  };
+/** @throws AppError template_not_found */
+export function findCompatRow(services: Services, idOrName: string): TemplateCompatRow {
+  const [row] = services.compat.matrix({ template_id: idOrName }).templates;
+  if (row !== undefined) return row;
+  const { template_id, status, last_error } = services.templates.get(idOrName);
+  const [named] = services.compat.matrix({ template_id }).templates;
+  if (named !== undefined) return named;
+  const why = status === "FAILED" ? `was not created: ${last_error}` : "is still being created";
+  throw new AppError("template_not_found", `template ${template_id} ${why}`);
 }
 
 /** Summarises the automatic replacement of stale replicas. */

@@ -32,3 +32,22 @@ export function readCompose({ labels, project: owner }: SandboxInfo): ComposeMem
   const href = labelPath("sandboxes", COMPOSE_PROJECT, project) + ofOwner;
   return { project, service: labels["com.docker.compose.service"], href };
 }
+
+/** Formats labels for editing, one per line. A label of several lines is left out, and so stays. */
+export const labelLines = (labels: Labels): string =>
+  Object.entries(labels)
+    .map(([key, value]) => `${key}=${value}`)
+    .filter((line) => !/[\r\n]/.test(line))
+    .join("\n");
+
+/**
+ * Returns the labels that the visitor has changed, so that labels set by others meanwhile stay.
+ * @returns null for removed labels
+ */
+export function labelChanges(shown: Labels, wanted: Labels): Record<string, string | null> {
+  const gone = Object.keys(shown).filter((key) => !Object.hasOwn(wanted, key));
+  return Object.fromEntries([
+    ...Object.entries(wanted).filter(([key, value]) => shown[key] !== value),
+    ...gone.map((key) => [key, null] as const),
+  ]);
+}

@@ -38,6 +38,12 @@ const sameAs = (command: string | undefined): Html =>
 export const formPreview = ({ form, command }: FormState): Html =>
   join([effectList(form), sameAs(command)]);
 
+/** The last field of its form, so that all other fields are known when the file arrives. */
+const FILE_FIELD = html`<div class="field">
+    <label for="f-file">File</label><input id="f-file" name="file" type="file" required />
+  </div>
+  <p class="hint" data-busy role="status" hidden>Sending. Keep this page open.</p>`;
+
 function fields(page: PageContext, state: FormState): Html {
   const { action, form, values, address, back, command, refusal } = state;
   const inputs = allInputs(form);
@@ -45,6 +51,7 @@ function fields(page: PageContext, state: FormState): Html {
   const groups = Object.entries(form.folded ?? {}).map(([title, group], at) =>
     foldedFields(`group-${at}`, title, group, values, problems),
   );
+  const isUpload = action.transfer === "upload";
   // The script sends the form, so that a refusal also keeps what the daemon never sends back.
   const byScript = html`hx-post="/ui${address}" hx-select="#confirm" hx-target="#confirm"
   hx-swap="outerMorph ignoreTitle:true" hx-disable="#send"`;
@@ -52,12 +59,13 @@ function fields(page: PageContext, state: FormState): Html {
     id="action"
     method="post"
     action="/ui${address}"
-    ${form.isNavigation === true ? nothing : byScript}
+    ${form.isNavigation === true || action.transfer ? nothing : byScript}
+    ${isUpload && html`enctype="multipart/form-data"`}
   >
     ${formFields(page)}${problemSummary(inputs, problems, refusal && describeAdvice(refusal))}
     ${form.details}
     <div class="grid">${inputFields(form.inputs ?? [], values, problems)}</div>
-    ${join(groups)}
+    ${join(groups)}${isUpload && FILE_FIELD}
     <div class="acts">
       <button type="submit" id="send" class="btn solid ${form.tone ?? action.tone ?? "primary"}">
         ${form.verb ?? action.label}</button

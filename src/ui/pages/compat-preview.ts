@@ -1,9 +1,9 @@
 /** Form that previews what an upgrade would make stale, with the result. */
 import type { CompatPreview } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { previewNotes, previewSentence } from "../models/compat.ts";
+import { compatPath, previewNotes, previewSentence } from "../models/compat.ts";
 import { commandBox, statusMark } from "../frame/bits.ts";
-import { compatHref } from "../fragments/heat-map.ts";
+import { table } from "../fragments/tables.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { templateName } from "../models/templates.ts";
@@ -31,15 +31,7 @@ const LISTED = 200;
 export const upgradeSection = (view: UpgradeView): Html =>
   html`<section id="upgrade" class="card">
     <h2>What would an upgrade break?</h2>
-    <form
-      class="form"
-      method="get"
-      action="/ui/compat/preview"
-      hx-get="/ui/compat/preview"
-      hx-target="#upgrade"
-      hx-select="#upgrade"
-      hx-swap="outerMorph"
-    >
+    <form class="form" method="get" action="/ui/compat/preview">
       ${view.problem === undefined ? nothing : html`<p class="err" role="alert">${view.problem}</p>`}
       <div class="grid">${join(UPGRADE_FIELDS.map((name) => field(name, view)))}</div>
       <div class="acts"><button type="submit" class="btn primary">Preview</button></div>
@@ -74,45 +66,26 @@ function previewResult(preview: CompatPreview, form: UpgradeForm): Html {
       <p><b>${previewSentence(preview)}</b></p>
       ${join(notes.map((note) => html`<p class="sub">${note}</p>`))}
     </div>
-    ${templates.length === 0 ? nothing : table(preview)} ${commandBox(commandLines.upgrade(form))}`;
+    ${templates.length === 0 ? nothing : staleTable(preview)}
+    ${commandBox(commandLines.upgrade(form))}`;
 }
 
-const table = ({ templates }: CompatPreview): Html =>
-  html`<div class="tbl" role="region" aria-label="Replicas that would become stale" tabindex="0">
-      <table class="rows">
-        <caption class="vh">
-          Templates with replicas that would become stale
-        </caption>
-        <thead>
-          <tr>
-            <th scope="col">Template</th>
-            <th scope="col">Would be</th>
-            <th scope="col">Stale on</th>
-          </tr>
-        </thead>
-        <tbody>
-          ${join(
-            templates.slice(0, LISTED).map(
-              (template) =>
-                html`<tr>
-                  <th scope="row">
-                    <a href="${compatHref(template.template_id)}">${templateName(template)}</a>
-                  </th>
-                  <td>
-                    ${
-                      template.is_unusable
-                        ? statusMark({ ...status("FAILED"), word: "Unusable" })
-                        : statusMark(status("STALE"))
-                    }
-                  </td>
-                  <td class="wide">${template.nodes.join(", ")}</td>
-                </tr>`,
-            ),
-          )}
-        </tbody>
-      </table>
-    </div>
-    ${templates.length > LISTED ? html`<p>And ${templates.length - LISTED} more.</p>` : nothing}`;
+function staleTable({ templates }: CompatPreview): Html {
+  const rows = templates.slice(0, LISTED).map(
+    (template) =>
+      html`<tr id="stale-${template.template_id}">
+        <th scope="row">
+          <a href="${compatPath(template.template_id)}">${templateName(template)}</a>
+        </th>
+        <td>
+          ${statusMark(template.is_unusable ? { ...status("FAILED"), word: "Unusable" } : status("STALE"))}
+        </td>
+        <td class="wide">${template.nodes.join(", ")}</td>
+      </tr>`,
+  );
+  return html`${table("Replicas that would become stale", ["Template", "Would be", "Stale on"], rows)}
+  ${templates.length > LISTED ? html`<p>And ${templates.length - LISTED} more.</p>` : nothing}`;
+}
 
 export const upgradePage = (view: UpgradeView): Html =>
   html`<div class="head">

@@ -1,63 +1,41 @@
 /** Compat of one template: versions on each node, and possible actions. */
 import type { TemplateCompatRow, TemplateNodeCompat } from "../../domain/index.ts";
-import { MEANINGS, adoptPlan, deltaText, resnapshotPlan } from "../models/compat.ts";
-import { confirmLink, emptyState, statusMark } from "../frame/bits.ts";
-import { compatHref, compatLegend } from "../fragments/heat-map.ts";
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { COMPAT_ACTIONS } from "../actions/compat.ts";
+import { redoLink } from "../actions/template-jobs.ts";
+import { MEANINGS, deltaText, nodesThatAre } from "../models/compat.ts";
+import { emptyState, pageHead, statusMark } from "../frame/bits.ts";
+import { compatLegend } from "../fragments/heat-map.ts";
+import { table } from "../fragments/tables.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { status } from "../frame/status.ts";
-import { templateName } from "../models/templates.ts";
+import { sentenceCase, status } from "../frame/status.ts";
+import { templateName, templatePath } from "../models/templates.ts";
 
-/** @param drained nodes that accept no new work */
-export function compatRowPage(row: TemplateCompatRow, drained: ReadonlySet<string>): Html {
-  const href = compatHref(row.template_id);
-  const isOffered = (plan: { readonly blocked?: string }) => plan.blocked === undefined;
-  return html`<div class="head">
-      <div>
-        <p class="crumb"><a href="/ui/compat">Compat</a></p>
-        <h1>${templateName(row)} ${statusMark(status(row.overall))}</h1>
-        <p class="lead">${MEANINGS[row.overall]}</p>
-      </div>
-      <div class="acts">
-        ${
-          isOffered(resnapshotPlan(row, drained))
-            ? confirmLink(`${href}/resnapshot`, "Make stale replicas again", "primary")
-            : nothing
-        }
-        ${isOffered(adoptPlan(row)) ? confirmLink(`${href}/adopt`, "Adopt baseline") : nothing}
-        ${
-          row.kind === "template"
-            ? html`<a class="btn" href="/ui/templates/${row.template_id}">Template</a>`
-            : html`<a class="btn" href="/ui/snapshots/${row.template_id}">Snapshot</a>`
-        }
-      </div>
-    </div>
-    ${row.nodes.length === 0 ? none() : table(row)}
+export function compatRowPage(row: TemplateCompatRow, visitor: Visitor): Html {
+  const { templates, nodes } = visitor.services;
+  const drained = new Set(nodes.list().flatMap((node) => (node.drained ? node.node_id : [])));
+  const stale = nodesThatAre(row, "STALE").filter((node) => !drained.has(node));
+  const redo = { text: "Make stale replicas again", look: "primary", isStale: true };
+  const head = pageHead({
+    title: html`${templateName(row)} ${statusMark(status(row.overall))}`,
+    lead: MEANINGS[row.overall],
+    crumb: { href: "/ui/compat", text: "Compat" },
+    actions: join([
+      redoLink(templates.get(row.template_id), stale, visitor, redo),
+      actionLink(COMPAT_ACTIONS.adopt, row, visitor),
+      html`<a class="btn" href="${templatePath(row)}">${sentenceCase(row.kind)}</a>`,
+    ]),
+  });
+  const columns = ["Node", "Compat", "Made with → would boot now", "Compared"];
+  const cells =
+    row.nodes.length === 0
+      ? emptyState("No nodes", "No healthy node should have it, and no node has a ready replica.")
+      : table("Compat of the template on each node", columns, row.nodes.map(line));
+  return html`${head}
+    <div id="compat-row">${cells}</div>
     <section>${compatLegend()}</section>`;
 }
-
-const none = (): Html =>
-  emptyState("No nodes", "No healthy node should have it, and no node has a ready replica.");
-
-/** Id: `compat-row`. Its rows are `node-NODE`. */
-const table = (row: TemplateCompatRow): Html =>
-  html`<div id="compat-row" class="tbl" role="region" aria-label="Nodes" tabindex="0">
-    <table class="rows">
-      <caption class="vh">
-        Compat of the template on each node
-      </caption>
-      <thead>
-        <tr>
-          <th scope="col">Node</th>
-          <th scope="col">Compat</th>
-          <th scope="col">Made with → would boot now</th>
-          <th scope="col">Compared</th>
-        </tr>
-      </thead>
-      <tbody>
-        ${join(row.nodes.map(line))}
-      </tbody>
-    </table>
-  </div>`;
 
 const line = (cell: TemplateNodeCompat): Html =>
   html`<tr id="node-${cell.node_id}">

@@ -1,4 +1,7 @@
 /** Compat of the whole cluster: totals, the heat map, and actions. */
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { COMPAT_ACTIONS } from "../actions/compat.ts";
 import { paged } from "../fragments/lists.ts";
 import { COMPAT_STATUSES } from "../../domain/index.ts";
 import type {
@@ -7,11 +10,11 @@ import type {
   ResnapshotView,
   TemplateCompatMatrix,
 } from "../../domain/index.ts";
-import { compatSentence, resnapshotSentence, staleText } from "../models/compat.ts";
+import { compatPath, compatSentence, resnapshotSentence, staleText } from "../models/compat.ts";
 import { roughDuration } from "../frame/format.ts";
-import { confirmLink, emptyState, facts, timeAgo, tile } from "../frame/bits.ts";
-import { compatHref, compatLegend, heatMap } from "../fragments/heat-map.ts";
-import { html, join, nothing, type Html } from "../frame/html.ts";
+import { emptyState, facts, timeAgo, tile } from "../frame/bits.ts";
+import { compatLegend, heatMap } from "../fragments/heat-map.ts";
+import { html, join, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { upgradeSection, type UpgradeView } from "./compat-preview.ts";
 import { pagingByToken } from "../models/paging.ts";
@@ -25,7 +28,7 @@ export interface CompatView {
   readonly status: CompatStatus | undefined;
   /** Address of the page with its query. */
   readonly path: string;
-  readonly now: number;
+  readonly visitor: Visitor;
 }
 
 export const compatPage = (view: CompatView): Html =>
@@ -34,7 +37,7 @@ export const compatPage = (view: CompatView): Html =>
         <h1>Compat</h1>
         <p class="lead">${compatSentence(view.matrix.summary)}</p>
       </div>
-      <div class="acts">${confirmLink("/ui/compat/rescan", "Scan all nodes")}</div>
+      <div class="acts">${actionLink(COMPAT_ACTIONS.rescan, undefined, view.visitor)}</div>
     </div>
     ${sums(view.matrix.summary)}
     <section>
@@ -92,7 +95,7 @@ function map({ matrix, status: chosen, path }: CompatView): Html {
 }
 
 /** Progress of the automatic replacement of stale replicas. Id: `resnapshot`. */
-function rolling({ resnapshot, nodes, now }: CompatView): Html {
+function rolling({ resnapshot, nodes, visitor }: CompatView): Html {
   const { current, failure, next, done, failed } = resnapshot;
   const turn = current ?? failure;
   const pauses = nodes.flatMap(({ node_id, resnapshot_interval_ms: ms }) =>
@@ -106,18 +109,14 @@ function rolling({ resnapshot, nodes, now }: CompatView): Html {
         <h2>Stale replicas made again by themselves</h2>
         <p>${resnapshotSentence(resnapshot)}</p>
       </div>
-      ${
-        failure === undefined
-          ? nothing
-          : html`<div class="acts">${confirmLink("/ui/compat/resnapshot/resume", "Go on")}</div>`
-      }
+      <div class="acts">${actionLink(COMPAT_ACTIONS.resume, undefined, visitor)}</div>
     </div>
     ${facts([
       [
         failure !== undefined ? "Failed" : current !== undefined ? "Now" : "Next",
         where === undefined
           ? undefined
-          : html`<a href="${compatHref(where.template_id)}">${where.template_id}</a> on
+          : html`<a href="${compatPath(where.template_id)}">${where.template_id}</a> on
               <a href="/ui/nodes/${where.node_id}">${where.node_id}</a>`,
       ],
       ["Job", job === undefined ? undefined : html`<a href="/ui/jobs/${job}">${job}</a>`],
@@ -127,7 +126,9 @@ function rolling({ resnapshot, nodes, now }: CompatView): Html {
       ],
       [
         "Since",
-        turn === undefined ? undefined : timeAgo(failure?.failed_at ?? turn.started_at, now),
+        turn === undefined
+          ? undefined
+          : timeAgo(failure?.failed_at ?? turn.started_at, visitor.now),
       ],
       ["So far", done + failed === 0 ? undefined : `${done} made again, ${failed} failed`],
       ["Switched on", pauses.join(", ") || undefined],

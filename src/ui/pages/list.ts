@@ -1,7 +1,8 @@
-/**
- * Filtered lists of templates and jobs. Each loads itself again with its filter when an event says
- * so.
- */
+/** Filtered lists of templates and jobs. */
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { BUNDLE_ACTIONS } from "../actions/bundles.ts";
+import { JOB_ACTIONS } from "../actions/template-jobs.ts";
 import { JOB_STATUSES, TEMPLATE_STATUSES } from "../../domain/index.ts";
 import type {
   JobInfo,
@@ -18,7 +19,7 @@ import { filterForm, noMatch, paged, searchField } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
 import type { JobNameLookup } from "../fragments/job-row.ts";
 import { noTemplates } from "../fragments/overview-parts.ts";
-import { selectionBar } from "../fragments/selection-bar.ts";
+import { selectionBar } from "../fragments/selection-actions.ts";
 import { jobTable, templateTable } from "../fragments/tables.ts";
 import {
   type SortColumns,
@@ -75,9 +76,8 @@ export const options = (states: readonly string[], chosen: string): Html =>
 
 export function templatesPage(
   page: Page<TemplateInfo>,
-  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
   filter: ListFilter,
-  now: number,
+  visitor: Visitor,
 ): Html {
   const { sorting } = filter;
   const filtered = filter.text !== "" || filter.status !== "" || filter.label !== "";
@@ -85,14 +85,11 @@ export function templatesPage(
     page.items.length > 0
       ? paged(
           pagingByToken(page, filter.path),
-          join([
-            selectionBar("templates"),
-            templateTable(page.items, findTemplateJob, now, sorting),
-          ]),
+          join([selectionBar("templates", visitor), templateTable(page.items, visitor, sorting)]),
         )
       : filtered
         ? noMatch("/ui/templates", sorting)
-        : noTemplates();
+        : noTemplates(visitor);
   const states = html`<label for="state" class="vh">Status</label
     ><select id="state" name="status">
       <option value="">Any status</option>
@@ -101,8 +98,11 @@ export function templatesPage(
   return html`<div class="head">
       <div><h1>Templates</h1></div>
       <div class="acts">
-        <a class="btn primary" href="/ui/templates/new">New template</a
-        ><a class="btn" href="/ui/import">Import</a><a class="btn" href="/ui/tags">Tags</a>
+        ${actionLink(JOB_ACTIONS.create, undefined, visitor)}${actionLink(BUNDLE_ACTIONS.upload, undefined, visitor)}<a
+          class="btn"
+          href="/ui/tags"
+          >Tags</a
+        >
       </div>
     </div>
     ${filterForm({
@@ -147,7 +147,7 @@ export function jobsPage(
     </div>
     ${filterForm({
       action: "/ui/jobs",
-      fields: join([searchField("text", "Id, template or image", filter.text), states]),
+      fields: join([searchField("text", "Id, name or image", filter.text), states]),
       isFiltered: filtered,
       sorting,
     })}

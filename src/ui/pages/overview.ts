@@ -1,17 +1,20 @@
-import type { ClusterView, Overview, TemplateInfo, JobInfo } from "../../domain/index.ts";
+import type { ClusterView, Overview, TemplateInfo } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import type { JobNameLookup } from "../fragments/job-row.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { healthStrip } from "../fragments/health-strip.ts";
 import { nodeSentence } from "../models/nodes.ts";
 import { activeJobs, attentionList, recentTemplates, tiles } from "../fragments/overview-parts.ts";
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { JOB_ACTIONS } from "../actions/template-jobs.ts";
 
 export const overviewPage = (
   overview: Overview,
   cluster: ClusterView,
   { emulation, nodes, sandboxes }: Readonly<Record<"emulation" | "nodes" | "sandboxes", Html>>,
   recent: readonly TemplateInfo[],
-  findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
+  visitor: Visitor,
   getName: JobNameLookup,
   now: number,
 ): Html =>
@@ -22,7 +25,7 @@ export const overviewPage = (
       </div>
       <div class="acts">
         <a class="btn primary" href="/ui/run">New sandbox</a
-        ><a class="btn" href="/ui/templates/new">New template</a>
+        >${actionLink(JOB_ACTIONS.create, undefined, visitor, { look: "" })}
       </div>
     </div>
     ${emulation}${tiles(overview)}${attentionList(overview, now)}${sandboxes}
@@ -35,4 +38,4 @@ export const overviewPage = (
       <h2>Cluster</h2>
       ${healthStrip(cluster, now)}
     </section>
-    ${activeJobs(overview.active_jobs, getName, now)}${recentTemplates(recent, findTemplateJob, now)}`;
+    ${activeJobs(overview.active_jobs, getName, now)}${recentTemplates(recent, visitor)}`;

@@ -9,7 +9,7 @@ import { SNAPSHOT_ACTIONS } from "../actions/snapshots.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
-import { commandBox, confirmLink, copyable, emptyState, facts } from "../frame/bits.ts";
+import { commandBox, copyable, emptyState, facts } from "../frame/bits.ts";
 import { protectedMark, statusMark, timeAgo, unusualType } from "../frame/bits.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
@@ -41,6 +41,8 @@ import {
   byTime,
   withSorting,
 } from "../models/sorting.ts";
+import { BUNDLE_ACTIONS } from "../actions/bundles.ts";
+import { findTemplate } from "../models/lookups.ts";
 
 /** `1`, or `1 of 2` with a number of copies. */
 function copiesText(snapshot: SnapshotInfo): string {
@@ -172,12 +174,13 @@ function actions(snapshot: SnapshotInfo, visitor: Visitor): Html {
   const { rollBack, deliver, copies, remove } = SNAPSHOT_ACTIONS;
   const run = { text: "Run sandbox", query: { template: snapshot.snapshot_id } };
   const isReady = snapshot.status === "READY";
+  const template = findTemplate(visitor.services, snapshot.snapshot_id);
   return join([
     isReady ? actionLink(RUN_ACTIONS.create, undefined, visitor, run) : nothing,
     ...[rollBack, deliver, copies].map((action) =>
       actionLink<SnapshotInfo>(action, snapshot, visitor),
     ),
-    isReady ? confirmLink(`/ui/snapshots/${snapshot.snapshot_id}/export`, "Export") : nothing,
+    template ? actionLink(BUNDLE_ACTIONS.download, template, visitor) : nothing,
     actionLink(remove, snapshot, visitor),
   ]);
 }
@@ -201,18 +204,21 @@ const snapshotHead = (snapshot: SnapshotInfo, names: Names, visitor: Visitor): H
 /**
  * Replicas on the sandbox's node and on nodes that the snapshot was delivered to.
  */
-function snapshotReplicas(snapshot: SnapshotInfo): Html {
+function snapshotReplicas(snapshot: SnapshotInfo, visitor: Visitor): Html {
   const { snapshot_id, origin_node_id, replicas, status: state } = snapshot;
   const nodes = [origin_node_id, ...replicas.map((replica) => replica.node_id)].filter(
     (id) => id !== "",
   );
-  return replicaTable({
-    template_id: snapshot_id,
-    kind: "snapshot",
-    status: state,
-    replicas,
-    desired_nodes: [...new Set(nodes)],
-  });
+  return replicaTable(
+    {
+      template_id: snapshot_id,
+      kind: "snapshot",
+      status: state,
+      replicas,
+      desired_nodes: [...new Set(nodes)],
+    },
+    visitor,
+  );
 }
 
 export interface SnapshotModel {
@@ -225,12 +231,13 @@ export interface SnapshotModel {
 export const snapshotPage = ({ snapshot, lineage, names, visitor }: SnapshotModel): Html => {
   const { now } = visitor;
   const id = snapshot.snapshot_id;
+  const template = findTemplate(visitor.services, id);
   const parent = lineage.find((entry) => entry.id === snapshot.parent_id);
   const source = parent?.kind === "snapshot" ? "snapshots" : "templates";
   return html`${snapshotHead(snapshot, names, visitor)}
     <section>
       <h2>Replicas</h2>
-      ${snapshotReplicas(snapshot)}
+      ${snapshotReplicas(snapshot, visitor)}
     </section>
     <section>
       <h2>Who uses it</h2>
@@ -242,7 +249,7 @@ export const snapshotPage = ({ snapshot, lineage, names, visitor }: SnapshotMode
         <h2>Facts</h2>
         ${facts([
           ["Snapshot", copyable(id)],
-          ...editFacts(id, snapshot),
+          ...(template ? editFacts(template, visitor) : []),
           ["Project", snapshot.project],
           ["Of sandbox", snapshot.origin_sandbox_id && originLink(snapshot, names, visitor)],
           [

@@ -1,17 +1,10 @@
-import type {
-  LineageEntry,
-  JobInfo,
-  JobLogPage,
-  SwarmView,
-  TagRecord,
-  TemplateInfo,
-} from "../../domain/index.ts";
+import type { LineageEntry, JobInfo, SwarmView, TemplateInfo } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { LeaderView } from "../models/cluster.ts";
 import { commandBox, sharedNote } from "../frame/bits.ts";
 import { jobProgress } from "../fragments/job-progress.ts";
-import { logView } from "../fragments/log-view.ts";
+import { type ShownLog, logView } from "../fragments/log-view.ts";
 import { templateUsers, templateWhy } from "../fragments/why.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
@@ -19,21 +12,16 @@ import { replicaTable } from "../fragments/replica-table.ts";
 import { templateTags } from "../fragments/tag-parts.ts";
 import { templateSwarm } from "../fragments/swarm-bars.ts";
 import { templateFacts, templateHead } from "../fragments/template-head.ts";
-import type { FindTemplate } from "../models/tags.ts";
 import type { Names } from "../models/names.ts";
 
 export interface TemplateModel {
   readonly template: TemplateInfo;
   readonly job: JobInfo | undefined;
-  readonly log: JobLogPage;
-  /** The address of the whole log, if `log` is only its end. */
-  readonly olderLog?: string | undefined;
+  readonly log: ShownLog;
   /** Formatted create request. Blank if there is none yet. */
   readonly request: string;
   /** Undefined if the template has no leader now. */
   readonly leader: LeaderView | undefined;
-  readonly tags: readonly TagRecord[];
-  readonly find: FindTemplate;
   readonly names: Names;
   readonly swarms: readonly SwarmView[];
   /** Ancestry of the template. */
@@ -44,7 +32,6 @@ export interface TemplateModel {
   readonly isOwn: boolean;
   /** What the template takes on its nodes' disks. */
   readonly disk: string;
-  readonly now: number;
   readonly visitor: Visitor;
 }
 
@@ -61,12 +48,13 @@ function whyBlock({
 }
 
 export const templatePage = (model: TemplateModel): Html => {
-  const { template, job, log, request, leader, swarms, lineage, now } = model;
-  return html`${templateHead(template, job, now)}${model.isOwn ? nothing : sharedNote("template")}
+  const { template, job, log, request, leader, swarms, lineage, visitor } = model;
+  const { now } = visitor;
+  return html`${templateHead(template, job, visitor)}${model.isOwn ? nothing : sharedNote("template")}
     ${job === undefined ? nothing : jobProgress(job, now)} ${templateSwarm(template, job, swarms)}
     <section>
       <h2>Replicas</h2>
-      ${replicaTable(template, job)}
+      ${replicaTable(template, visitor)}
       ${model.disk === "" ? nothing : html`<p class="sub">Disk space: ${model.disk}</p>`}
       ${whyBlock(model)}
     </section>
@@ -76,19 +64,18 @@ export const templatePage = (model: TemplateModel): Html => {
     </section>
     <section>
       <h2>Tags</h2>
-      ${templateTags(template, model.tags, model.find, now)}
+      ${templateTags(template, visitor)}
     </section>
     ${lineageTree(template.template_id, lineage, model.names, now)}
     <section class="split">
       <div class="card">
         <h2>Facts</h2>
-        ${templateFacts(template, job, leader, now)}
+        ${templateFacts(template, job, leader, visitor)}
       </div>
       <div class="card">
         <h2>From the command line</h2>
         ${commandBox(commandLines.runSandbox(template.template_id), "Run")}
         ${commandBox(commandLines.template(template.template_id), "Show")}
-        ${model.isOwn ? commandBox(commandLines.deleteTemplate(template.template_id), "Delete") : nothing}
         ${
           request === ""
             ? nothing
@@ -99,5 +86,5 @@ export const templatePage = (model: TemplateModel): Html => {
         }
       </div>
     </section>
-    ${job === undefined ? nothing : html`<section>${logView(log, model.olderLog)}</section>`}`;
+    ${job === undefined ? nothing : html`<section>${logView(log, job.job_id)}</section>`}`;
 };

@@ -3,7 +3,7 @@ import type { Hono } from "hono";
 import { type ApiRequest, isAppError } from "../../domain/index.ts";
 import { type Action, type Outcome, findObstacle, toRequest } from "../actions/action.ts";
 import { ACTIONS } from "../actions/all.ts";
-import type { Visitor } from "../frame/visitor.ts";
+import type { CallOptions, Visitor } from "../frame/visitor.ts";
 import { type InputValues, readFields } from "../models/inputs.ts";
 import { unlessRefused } from "../models/lookups.ts";
 import { type FormState, allInputs, formPreview } from "../pages/action-form.ts";
@@ -25,14 +25,15 @@ export async function runAction(
   subject: unknown,
   visitor: Visitor,
   request: ApiRequest,
+  options?: CallOptions,
 ): Promise<Outcome> {
-  const result = await (action.send?.(request, visitor, subject) ?? visitor.call(request));
+  const result = await (action.send?.(request, visitor, subject) ?? visitor.call(request, options));
   const outcome = action.done(result, subject, visitor);
   return typeof outcome === "string" ? { notice: outcome } : outcome;
 }
 
 /** @throws AppError if the subject does not exist */
-async function describeForm(ui: Ui, c: UiContext, action: Action, sent: InputValues) {
+export async function describeForm(ui: Ui, c: UiContext, action: Action, sent: InputValues) {
   const visitor = c.get("visitor");
   const subject = await action.on.find(visitor, c.req.param("id") ?? "", c.req.query());
   const described = await action.describe(subject, visitor, sent);
@@ -61,6 +62,7 @@ export function registerForms(app: Hono<UiEnv>, ui: Ui): void {
       leaveAuditToApi(c);
       return c.html(formPreview((await describeForm(ui, c, action, await readValues(c))).state));
     });
+    if (action.transfer !== undefined) continue;
     app.post(action.path, async (c) => {
       assertAllowed(c, action);
       const values = await readValues(c);

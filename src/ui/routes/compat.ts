@@ -1,7 +1,6 @@
-/** Pages and forms about compat. */
+/** Pages about compat. */
 import type { Hono } from "hono";
 import {
-  AppError,
   COMPAT_STATUSES,
   isFeatureSet,
   knownStatus,
@@ -9,14 +8,11 @@ import {
   upgradeQuerySchema,
   toPlainDetail,
 } from "../../domain/index.ts";
-import type { Services, TemplateCompatRow } from "../../domain/index.ts";
-import { act, showConfirmation, withNotice } from "./actions.ts";
+import type { Services } from "../../domain/index.ts";
 import { pagePath } from "./addresses.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { adoptPlan, resnapshotPlan } from "../models/compat.ts";
+import { findCompatRow } from "../models/compat.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { count } from "../frame/format.ts";
-import { compatHref } from "../fragments/heat-map.ts";
 import { compatPage } from "../pages/compat.ts";
 import {
   LABELS,
@@ -27,7 +23,6 @@ import {
 } from "../pages/compat-preview.ts";
 import { compatRowPage } from "../pages/compat-row.ts";
 import { status } from "../frame/status.ts";
-import { createSubmissions, type Submissions } from "./submissions.ts";
 import { templateName } from "../models/templates.ts";
 
 /** Limit for the cells of a page, so that it stays fast with many nodes. */
@@ -35,13 +30,9 @@ const CELLS = 1_500;
 const MIN_ROWS = 10;
 const MAX_ROWS = 50;
 
-/** Registers the pages, the forms and their confirmation pages. */
 export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
-  const submissions = createSubmissions<string>();
   registerMatrix(app, ui);
   registerPreview(app, ui);
-  registerClusterForms(app, ui, submissions);
-  registerTemplateForms(app, ui, submissions);
   app.get("/compat/:id", (c) => {
     const row = findCompatRow(ui.services, c.req.param("id"));
     const json = `/v1/compat?template_id=${encodeURIComponent(row.template_id)}`;
@@ -49,30 +40,15 @@ export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
       title: `${status(row.overall).word}: compat of ${templateName(row)}`,
       tone: status(row.overall).tone,
       section: "compat",
-      path: compatHref(row.template_id),
       jsonUrl: json,
       command: commandLines.templateCompat(row.template_id),
-      body: compatRowPage(row, drainedNodes(ui.services)),
+      body: compatRowPage(row, c.get("visitor")),
     });
   });
 }
 
-const drainedNodes = (services: Services): ReadonlySet<string> =>
-  new Set(services.nodes.list().flatMap((node) => (node.drained ? [node.node_id] : [])));
-
-/** @throws AppError template_not_found */
-function findCompatRow(services: Services, idOrName: string): TemplateCompatRow {
-  const [row] = services.compat.matrix({ template_id: idOrName }).templates;
-  if (row !== undefined) return row;
-  const { template_id, status, last_error } = services.templates.get(idOrName);
-  const [named] = services.compat.matrix({ template_id }).templates;
-  if (named !== undefined) return named;
-  const why = status === "FAILED" ? `was not created: ${last_error}` : "is still being created";
-  throw new AppError("template_not_found", `template ${template_id} ${why}`);
-}
-
 function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
+  const { services } = ui;
   app.get("/compat", async (c) => {
     await services.status.caughtUp?.();
     const nodes = services.nodes.list();
@@ -92,7 +68,6 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
       title: stale === 0 ? "Compat" : `(${stale} stale) Compat`,
       tone: resnapshot.state === "stopped" ? "bad" : stale > 0 ? "warn" : "idle",
       section: "compat",
-      path: pagePath(c),
       jsonUrl: json,
       command: commandLines.compat(),
       body: compatPage({
@@ -102,7 +77,7 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
         status,
         upgrade: { form: readUpgrade(c), now: currentVersions(services) },
         path: pagePath(c),
-        now: clock.now(),
+        visitor: c.get("visitor"),
       }),
     });
   });
@@ -151,12 +126,11 @@ function registerPreview(app: Hono<UiEnv>, ui: Ui): void {
         title: parsed.success ? "Preview of an upgrade" : "Not accepted: preview of an upgrade",
         tone: parsed.success ? "idle" : "bad",
         section: "compat",
-        path: pagePath(c),
         ...(parsed.success ? { jsonUrl: json } : {}),
         command: commandLines.upgrade(form),
         body: upgradePage(view),
       },
-      parsed.success ? 200 : 422,
+      parsed.success ? 200 : 400,
     );
   });
 }
@@ -165,106 +139,4 @@ function describeProblem(issue: { path: PropertyKey[]; message: string } | undef
   const field = UPGRADE_FIELDS.find((name) => name === issue?.path[0]);
   const text = toPlainDetail(issue?.message ?? "");
   return field === undefined ? `Not accepted: ${text}.` : `Not accepted: ${LABELS[field]} ${text}.`;
-}
-
-function registerClusterForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services } = ui;
-  app.get("/compat/rescan", (c) => {
-    const healthy = services.nodes.list().filter((node) => node.healthy);
-    return showConfirmation(ui, c, "compat", {
-      title: "Scan all nodes?",
-      effects: [
-        "Each healthy node reads its versions and checks its replicas again, one node after the " +
-          `other, until one fails: ${count(healthy.length, "node")}.`,
-        "Nothing is created or removed. Nodes also do this automatically when their versions change.",
-      ],
-      action: "/ui/compat/rescan",
-      verb: "Scan all nodes",
-      kind: "primary",
-      command: commandLines.rescan(),
-      back: "/ui/compat",
-    });
-  });
-  app.post("/compat/rescan", (c) =>
-    act(c, submissions, async (_form, context) => {
-      await services.compat.rescan({ node_ids: [], all_nodes: true }, context);
-      return withNotice("/ui/compat", "compat-scanned");
-    }),
-  );
-  app.get("/compat/resnapshot/resume", (c) => {
-    const { failure, pending } = services.compat.resnapshot();
-    return showConfirmation(ui, c, "compat", {
-      title: "Continue to make stale replicas again?",
-      effects: [
-        `To be made again, one at a time: ${count(pending, "stale replica")}, the failed one last.`,
-        "It stops again at the first failure.",
-      ],
-      action: "/ui/compat/resnapshot/resume",
-      verb: "Go on",
-      kind: "primary",
-      command: commandLines.resume(),
-      back: "/ui/compat",
-      ...(failure === undefined ? { blocked: "Nothing was stopped." } : {}),
-    });
-  });
-  app.post("/compat/resnapshot/resume", (c) =>
-    act(c, submissions, async (_form, context) => {
-      await services.compat.resumeResnapshot(context);
-      return withNotice("/ui/compat", "resnapshot-resumed");
-    }),
-  );
-}
-
-function registerTemplateForms(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
-  const { services } = ui;
-  app.get("/compat/:id/adopt", (c) => {
-    const row = findCompatRow(services, c.req.param("id"));
-    const { effects, blocked } = adoptPlan(row);
-    const href = compatHref(row.template_id);
-    return showConfirmation(ui, c, "compat", {
-      title: `Adopt the baseline of ${templateName(row)}?`,
-      effects,
-      action: `${href}/adopt`,
-      verb: "Adopt baseline",
-      kind: "primary",
-      command: commandLines.adopt(row.template_id),
-      back: href,
-      ...(blocked === undefined ? {} : { blocked }),
-    });
-  });
-  app.post("/compat/:id/adopt", (c) =>
-    act(c, submissions, async (_form, context) => {
-      const { template_id } = await services.compat.adoptBaseline(c.req.param("id"), context);
-      return withNotice(compatHref(template_id), "baseline-adopted");
-    }),
-  );
-  app.get("/compat/:id/resnapshot", async (c) => {
-    await services.status.caughtUp?.();
-    const row = findCompatRow(services, c.req.param("id"));
-    const { nodes, effects, blocked } = resnapshotPlan(row, drainedNodes(services));
-    const href = compatHref(row.template_id);
-    return showConfirmation(ui, c, "compat", {
-      title: `Make stale replicas of ${templateName(row)} again?`,
-      effects,
-      action: `${href}/resnapshot`,
-      verb: "Make again",
-      kind: "primary",
-      command: commandLines.resnapshot(row.template_id, nodes),
-      back: href,
-      ...(blocked === undefined ? {} : { blocked }),
-    });
-  });
-  app.post("/compat/:id/resnapshot", (c) =>
-    act(c, submissions, async (_form, context) => {
-      const row = findCompatRow(services, c.req.param("id"));
-      const { nodes, blocked } = resnapshotPlan(row, drainedNodes(services));
-      if (blocked !== undefined) throw new AppError("invalid_request", blocked);
-      const job = await services.templates.redo(
-        row.template_id,
-        { redo_mode: "NODES", distribution_scope: [...nodes], memory_only: true },
-        context,
-      );
-      return withNotice(`/ui/jobs/${job.job_id}`, "resnapshot-begun");
-    }),
-  );
 }

@@ -5,7 +5,7 @@ import type { Ui, UiContext } from "./context.ts";
 import { overviewPage } from "../pages/overview.ts";
 import { newestSandboxes } from "../fragments/sandbox-list.ts";
 import { showProjectOverview } from "./project-overview.ts";
-import { findJob, nameOfJob } from "../models/lookups.ts";
+import { nameOfJob } from "../models/lookups.ts";
 import { readRowContext } from "./sandboxes.ts";
 import { emulationNotice } from "../fragments/accelerators.ts";
 import { nodeUse } from "../fragments/node-use.ts";
@@ -39,7 +39,7 @@ export async function showOverview(ui: Ui, c: UiContext): Promise<Response> {
       services.cluster.view(),
       { emulation: emulationNotice(nodes), nodes: nodeUse(nodes, use), sandboxes },
       recent,
-      (template) => findJob(services, template.job_id),
+      c.get("visitor"),
       nameOfJob(services),
       ui.clock.now(),
     ),

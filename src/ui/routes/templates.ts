@@ -1,7 +1,8 @@
 /** Pages about templates and jobs. */
+import type { ShownLog } from "../fragments/log-view.ts";
 import type { Hono } from "hono";
-import { describeStatus, isAppError, isActiveJob, maySee } from "../../domain/index.ts";
-import type { JobLogPage, Services } from "../../domain/index.ts";
+import { describeStatus, maySee } from "../../domain/index.ts";
+import type { Services } from "../../domain/index.ts";
 import { pagePath } from "./addresses.ts";
 import { describeTemplateDisk } from "../models/template-disk.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -13,21 +14,17 @@ import { jobPage } from "../pages/job.ts";
 import { TEMPLATE_COLUMNS, jobsPage, listJobColumns, templatesPage } from "../pages/list.ts";
 import { templatePage } from "../pages/template.ts";
 import {
-  allTags,
   findJob,
   findVisibleLeader,
   nameOfJob,
   createNames,
-  findTemplate,
+  unlessRefused,
 } from "../models/lookups.ts";
 import { findLineage } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
 import { type SortRequest, readSorting } from "../models/sorting.ts";
 
 const MAX_LOG_LINES = 500;
-
-const findOlderLog = (jobId: string, log: { readonly items: readonly unknown[] }) =>
-  log.items.length === MAX_LOG_LINES ? `/ui/jobs/${jobId}?log=all` : undefined;
 
 function readFilter<Row>(c: UiContext, sorting: SortRequest<Row>) {
   const text = (c.req.query("text") ?? "").slice(0, 200);
@@ -48,20 +45,16 @@ function readFilter<Row>(c: UiContext, sorting: SortRequest<Row>) {
 }
 
 /** Returns the latest lines of a job's log, or nothing if the job was deleted. */
-async function readLogTail(services: Services, jobId: string, limit: number): Promise<JobLogPage> {
+async function readLog(services: Services, jobId: string, last: number): Promise<ShownLog> {
   if (findJob(services, jobId) === undefined) return { items: [], read_to: "", unanswered: [] };
-  const log = await services.jobs.log(jobId, { limit: 100_000 });
-  return { ...log, items: log.items.slice(-limit) };
+  const log = await services.jobs.log(jobId, { last: last + 1 });
+  return { ...log, items: log.items.slice(-last), hasOlder: log.items.length > last };
 }
 
-/** Returns the create request as text. Blank if the template has none yet. */
+/** Returns the create request without its request id, which is new each time. Blank if there is none. */
 function requestText(services: Services, id: string): string {
-  try {
-    return JSON.stringify(services.templates.storedRequest(id), undefined, 2);
-  } catch (error) {
-    if (isAppError(error)) return "";
-    throw error;
-  }
+  const request = unlessRefused(() => services.templates.storedRequest(id));
+  return request ? JSON.stringify({ ...request, request_id: undefined }, undefined, 2) : "";
 }
 
 export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
@@ -77,14 +70,12 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
       title: "Templates",
       tone: "idle",
       section: "templates",
-      path: filter.path,
       jsonUrl: `/v1/templates${json.search}`,
       command: commandLines.templates(),
       body: templatesPage(
         services.templates.list({ ...filter.request, kind: "template" }),
-        (template) => findJob(services, template.job_id),
         filter,
-        clock.now(),
+        c.get("visitor"),
       ),
     });
   });
@@ -95,33 +86,27 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
     }
     const url = `/v1/templates/${template.template_id}`;
     const job = findJob(services, template.job_id);
-    const log = await readLogTail(services, template.job_id, MAX_LOG_LINES);
+    const log = await readLog(services, template.job_id, MAX_LOG_LINES);
     const name = templateTitle(template);
     return ui.show(c, {
       title: name,
       tone: status(describeStatus(template)).tone,
       section: "templates",
-      path: `/ui/templates/${template.template_id}`,
       jsonUrl: url,
       command: commandLines.template(template.template_id),
-      refresh: job !== undefined && isActiveJob(job),
       body: templatePage({
-        visitor: c.get("visitor"),
         disk: await describeTemplateDisk(services, template.template_id),
         template,
         job,
         log,
-        olderLog: findOlderLog(template.job_id, log),
         request: requestText(services, template.template_id),
         leader: findVisibleLeader(services, template),
         lineage: findLineage(services, template.template_id),
-        tags: allTags(services),
-        find: (id) => findTemplate(services, id),
         names: createNames(services),
         swarms: services.artifacts.swarms(),
         isOwn: maySee(c.get("access").caller, template),
         isStandalone: services.nodes.list().length < 2,
-        now: clock.now(),
+        visitor: c.get("visitor"),
       }),
     });
   });
@@ -131,7 +116,6 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
       title: "Jobs",
       tone: "idle",
       section: "jobs",
-      path: filter.path,
       jsonUrl: "/v1/jobs",
       command: commandLines.jobs(),
       body: jobsPage(services.jobs.list(filter.request), nameOfJob(services), filter, clock.now()),
@@ -140,17 +124,14 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/jobs/:id", async (c) => {
     const job = services.jobs.get(c.req.param("id"));
     const limit = c.req.query("log") === "all" ? 100_000 : MAX_LOG_LINES;
-    const log = await readLogTail(services, job.job_id, limit);
-    const more = findOlderLog(job.job_id, log);
+    const log = await readLog(services, job.job_id, limit);
     return ui.show(c, {
       title: jobTitle(job),
       tone: status(job.status).tone,
       section: "jobs",
-      path: pagePath(c),
       jsonUrl: `/v1/jobs/${job.job_id}`,
       command: commandLines.watch(job),
-      refresh: isActiveJob(job),
-      body: jobPage(job, log, more, clock.now()),
+      body: jobPage(job, log, c.get("visitor")),
     });
   });
 }

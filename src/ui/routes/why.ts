@@ -4,13 +4,13 @@ import { AppError } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { templateWhy } from "../fragments/why.ts";
-import { redoOnNode } from "../fragments/replica-table.ts";
+import { redoLink } from "../actions/template-jobs.ts";
 import { nothing } from "../frame/html.ts";
 import { artifactPage } from "../pages/artifact.ts";
 import { templateWhyPage, nodeWhyPage } from "../pages/why.ts";
-import { findJob, createNames } from "../models/lookups.ts";
+import { createNames } from "../models/lookups.ts";
 import { status } from "../frame/status.ts";
-import { nodeWhy } from "../models/templates.ts";
+import { nodeWhy } from "../models/replicas.ts";
 
 export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
   const { services } = ui;
@@ -58,8 +58,7 @@ async function showWhy(ui: Ui, c: UiContext, section: "templates" | "snapshots",
   const why = (await services.templates.explain(id)).nodes.find(({ node_id }) => node_id === node);
   if (why === undefined) throw new AppError("node_not_found", `there is no node ${node}`);
   const title = why.ready ? `It is ready on ${node}` : `Why is it not ready on ${node}?`;
-  const job = findJob(services, services.templates.get(id).job_id);
-  const redo = why.ready || section === "snapshots" ? nothing : redoOnNode(id, node, job);
+  const redo = why.ready ? nothing : redoLink(services.templates.get(id), [node], c.get("visitor"));
   const body = nodeWhyPage(title, nodeWhy(why), href, redo);
   return ui.show(c, { ...view, title, tone: why.ready ? "ok" : "warn", body });
 }

@@ -235,7 +235,12 @@ export async function readClusterLog(
     ) => Promise<readonly JobLogLine[]>;
   },
   job: Pick<JobInfo, "job_id" | "submitted_to">,
-  options: { readonly after?: string; readonly limit?: number; readonly last?: number; readonly node?: string },
+  options: {
+    readonly after?: string;
+    readonly limit?: number;
+    readonly last?: number;
+    readonly node?: string;
+  },
 ): Promise<JobLogPage> {
   const { after = "", limit = LIMITS.jobLogLines, last, node } = options;
   const nodeIds = node === undefined ? logKeepers(job, deps.self) : [node];

@@ -54,11 +54,7 @@ export const jobProtocol = defineProtocol({
 });
 
 export interface JobRpc {
-  jobLog(
-    nodeId: string,
-    jobId: string,
-    options: LogRange,
-  ): Promise<readonly JobLogLine[]>;
+  jobLog(nodeId: string, jobId: string, options: LogRange): Promise<readonly JobLogLine[]>;
   credentials(job: JobRecord): Promise<RegistryCredentials | undefined>;
   manifest(nodeId: string, key: string): Promise<ManifestDocument | undefined>;
 }

@@ -29,11 +29,11 @@ export const FORGOTTEN_TAGS = defineIndex(
 );
 
 function listKeys(tag: TagRecord, target: TemplateRecord | undefined): string[] {
-    if (target === undefined || isPullRecord(tag)) return [];
-    const { project, name } = splitName(tag.name);
-    const stems = ["", ...name.matchAll(/[-:]|$/g).map(({ index }) => name.slice(0, index))];
-    const owners = [project ?? [], listOwnerKeys(target)].flat();
-    return owners.flatMap((owner) => stems.map((stem) => `${owner} ${stem}`));
+  if (target === undefined || isPullRecord(tag)) return [];
+  const { project, name } = splitName(tag.name);
+  const stems = ["", ...name.matchAll(/[-:]|$/g).map(({ index }) => name.slice(0, index))];
+  const owners = [project ?? [], listOwnerKeys(target)].flat();
+  return owners.flatMap((owner) => stems.map((stem) => `${owner} ${stem}`));
 }
 
 const LISTED_TAGS = defineIndex(
@@ -51,7 +51,9 @@ export function listTags(
   const keys = listViewerKeys(visible_to).map((owner) => `${owner} ${stem}`);
   if (template_id !== undefined) {
     const isListed = (tag: TagRecord) =>
-      listKeys(tag, catalog.get(CLUSTER, "template", tag.template_id)?.value).some((key) => keys.includes(key));
+      listKeys(tag, catalog.get(CLUSTER, "template", tag.template_id)?.value).some((key) =>
+        keys.includes(key),
+      );
     return catalog
       .index(TAGS_BY_TEMPLATE)
       .list(template_id)

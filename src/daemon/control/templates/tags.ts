@@ -144,7 +144,10 @@ export function createTagService(deps: TagDeps): TagService {
 /** Returns the part of the template service that changes a record without a job. */
 export function createTemplateEdits(
   deps: TagDeps,
-): Pick<TemplateService, "assertEditable" | "rename" | "label" | "protect" | "share" | "setSleep" | "setDurable"> {
+): Pick<
+  TemplateService,
+  "assertEditable" | "rename" | "label" | "protect" | "share" | "setSleep" | "setDurable"
+> {
   const { records, templates } = deps;
   return {
     assertEditable(idOrName) {

@@ -99,4 +99,3 @@ export const commaList = z
   .string()
   .max(8_192)
   .transform((text) => text.split(",").filter((part) => part !== ""));
-
