@@ -67,6 +67,7 @@ export * from "./node/disk-users.ts";
 export * from "./node/node-state.ts";
 export * from "./node/storage-state.ts";
 export * from "./node/storage-text.ts";
+export * from "./webhook/webhook-state.ts";
 export * from "./base/text.ts";
 export * from "./base/time-limit.ts";
 export * from "./base/timestamp.ts";

@@ -106,6 +106,7 @@ export const fakeProjects = (
     enter("resumeProject", { name, ...request }, context);
     return { project: aProject(name), confirmed: true, nodes: [] };
   },
+  listOwned: async () => [],
   readSuspension: async (name) => ({ project: aProject(name), confirmed: true, nodes: [] }),
   async create(request, context) {
     enter("createProject", request, context);

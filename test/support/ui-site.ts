@@ -536,7 +536,6 @@ export function createUiApp(
   const ui = createUi({
     ...deps,
     services: withMethods(sample, methods),
-    webhooksOf: () => webhooks,
     signIns: createPageSessions({ auth, clock: realClock, random: realRandom }),
     version: "0.1.0",
     clock: realClock,

@@ -86,6 +86,7 @@ const OPTIONS = {
     help: "private networks",
     parse: wholeNumber,
     format: String,
+    used: "networks",
   },
 } as const satisfies Record<string, LimitOption>;
 
@@ -122,10 +123,11 @@ export const quotaText = (quota: Quota): string =>
 function statusText({ limits, used, disk }: QuotaStatus): Output {
   const rows = Object.values<LimitOption>(OPTIONS).map((option) => {
     const limit = limits[option.field] ?? undefined;
+    const use = option.used && used[option.used];
     return [
       optionName(option),
       limit === undefined ? NONE : option.format(limit),
-      option.used === undefined ? "" : option.format(used[option.used]),
+      use === undefined ? "" : option.format(use),
     ];
   });
   const parts = Object.entries(disk).map(([kind, bytes]) => `${kind} ${formatBytes(bytes)}`);

@@ -1,6 +1,6 @@
 /** `webhook`: URLs that receive events about templates, snapshots and sandboxes. */
 import { InvalidArgumentError, type Command } from "commander";
-import { AppError, parseBearerToken } from "../../domain/core.ts";
+import { AppError, parseBearerToken, webhookState } from "../../domain/core.ts";
 import type { CreatedWebhook, WebhookInfo, WebhookList } from "../../domain/index.ts";
 import { readTextFile } from "../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -44,15 +44,6 @@ async function readSettings({ url, event, secretFile, attempts }: Flags) {
 
 const summary = ({ name, events, origin }: CreatedWebhook): string =>
   `${name} sends ${events.includes("*") ? "all events" : events.join(", ")} to ${origin}\n`;
-
-function webhookState({
-  failing,
-  failures,
-  last_delivered_at,
-}: WebhookList["items"][number]): string {
-  const hasFailedLast = (failures[0]?.at ?? "") > (last_delivered_at ?? "");
-  return failing > 0 || hasFailedLast ? "FAILING" : "OK";
-}
 
 function warnUnreachable(io: CliIo, { unanswered }: Pick<WebhookList, "unanswered">): void {
   for (const { node_id, reason } of unanswered) {

@@ -41,7 +41,6 @@ import { createPageSessions } from "../http/page/page-sessions.ts";
 import type { WorkQueues } from "../../system/work/work-queues.ts";
 import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
-import { projectWebhooks } from "../http/scope/project-webhooks.ts";
 import { createServicesFor } from "../http/scope/views.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";
@@ -120,8 +119,6 @@ export async function openListeners(
     sandboxSockets: sockets,
     services,
     servicesFor: createServicesFor(services),
-    webhooksOf: (project) =>
-      project === undefined ? core.webhooks : projectWebhooks(core.webhooks, project),
     signIns: createPageSessions({ auth, clock, random }),
     version,
     clock,

@@ -6,7 +6,7 @@ import {
   type ClusterConfig,
   type Services,
 } from "../../domain/index.ts";
-import { deleteProject } from "../control/access/project-deletion.ts";
+import { deleteProject, listOwned } from "../control/access/project-deletion.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
 import { createCollection } from "../control/artifacts/collection.ts";
 import { createClusterService } from "../control/cluster/cluster-service.ts";
@@ -450,6 +450,7 @@ export function createControl(
         listUnsettled: sandboxes.suspension.listUnsettled,
         isBuilding: builds.isBuilding,
       }),
+      listOwned: (name) => listOwned({ clock, records, services }, name),
       delete: (name) => deleteProject({ clock, records, services }, name),
     },
     usage: usage.service,

@@ -3,6 +3,7 @@ import { PROJECTS, sumByProject, type UsageService } from "../../domain/index.ts
 import { Ledger } from "../control/usage/ledger.ts";
 import { UsageMeter } from "../control/usage/usage-meter.ts";
 import { createUsageReports, type UsageReports } from "../control/usage/usage-reports.ts";
+import { createUsageService } from "../control/usage/usage-service.ts";
 import type { Work } from "./builds.ts";
 import { createHoldings } from "../control/cluster/disk-use.ts";
 import type { Runtime } from "./runtime.ts";
@@ -74,10 +75,7 @@ export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
     ledger,
     meter,
     reports,
-    service: {
-      quota: (project) => quotas.status(project),
-      report: (request) => reports.report(request),
-    },
+    service: createUsageService({ clock, records, quotas, reports }),
     async round() {
       await meter.update();
       // A cluster without projects stays silent while it is idle.

@@ -1,5 +1,6 @@
 /** Projects: the customers of a cluster. Each is a record that every node has. */
 import { z } from "zod";
+import { AppError } from "../base/errors.ts";
 import { parseNetwork } from "../base/networks.ts";
 import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fields.ts";
 import { durableDefaultFields } from "../base/durable-setting.ts";
@@ -89,4 +90,11 @@ export type ProjectList = z.infer<typeof projectListSchema>;
 export interface ProjectRecord {
   /** Absent after the deletion. */
   readonly project?: Project;
+}
+
+/** @param owned the kinds of objects that the project has @throws AppError project_in_use */
+export function assertOwnsNothing(name: string, owned: readonly string[]): void {
+  if (owned.length === 0) return;
+  const text = `project ${name} still has ${owned.join(", ")}: revoke or delete them first`;
+  throw new AppError("project_in_use", text);
 }

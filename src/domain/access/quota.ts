@@ -59,7 +59,7 @@ export const findLimit = (quota: Quota, resource: Resource): number | undefined 
 export const quotaStatusSchema = z.object({
   project: z.string(),
   limits: quotaSchema,
-  used: amountsSchema,
+  used: amountsSchema.extend({ networks: amount.optional() }),
   disk: z
     .object({
       sandboxes: amount,

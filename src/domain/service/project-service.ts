@@ -33,6 +33,8 @@ export interface ProjectService {
   ): Promise<SuspensionReport>;
   /** Asks the nodes how far they are with the last suspension or resume. @throws AppError project_not_found */
   readSuspension(name: string): Promise<SuspensionReport>;
+  /** Names the kinds of objects that the project has, which prevent its deletion. */
+  listOwned(name: string): Promise<string[]>;
   /**
    * Deletes a project that owns nothing. Its name can't be used again.
    * @throws AppError project_not_found, project_in_use, no_quorum

@@ -12,7 +12,11 @@ import { COMPAT_ACTIONS } from "./compat.ts";
 import { TAG_ACTIONS } from "./tags.ts";
 import { JOB_ACTIONS } from "./template-jobs.ts";
 import { TEMPLATE_ACTIONS } from "./templates.ts";
+import { NETWORK_ACTIONS } from "./networks.ts";
+import { PROJECT_ACTIONS } from "./projects.ts";
 import { SECRET_ACTIONS } from "./secrets.ts";
+import { VOLUME_ACTIONS, VOLUME_SNAPSHOT_ACTIONS } from "./volumes.ts";
+import { WEBHOOK_ACTIONS } from "./webhooks.ts";
 import { STORAGE_ACTIONS } from "./storage.ts";
 
 const AREAS: readonly Readonly<Record<string, Action>>[] = [
@@ -28,6 +32,11 @@ const AREAS: readonly Readonly<Record<string, Action>>[] = [
   SANDBOX_ACTIONS,
   SNAPSHOT_ACTIONS,
   SECRET_ACTIONS,
+  VOLUME_ACTIONS,
+  VOLUME_SNAPSHOT_ACTIONS,
+  NETWORK_ACTIONS,
+  WEBHOOK_ACTIONS,
+  PROJECT_ACTIONS,
   STORAGE_ACTIONS,
   FILE_ACTIONS,
 ];

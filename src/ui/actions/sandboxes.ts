@@ -267,7 +267,7 @@ const resize: Action<SandboxInfo> = {
   done: () => "The sandbox was resized.",
 };
 
-const targetInput = (nodes: readonly NodeFact[]): Input => ({
+export const targetInput = (nodes: readonly NodeFact[]): Input => ({
   name: "node",
   label: "To node",
   hint: "The page waits until the move has ended",

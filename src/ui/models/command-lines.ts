@@ -28,7 +28,6 @@ export const commandLines = {
   copyTo: (id: string, path: string): string => line("sandbox", "cp", "FILE", `${id}:${path}`),
   cluster: (): string => line("cluster", "status"),
   storage: (): string => line("storage"),
-  usage: (): string => line("usage"),
   snapshots: (): string => line("snapshot", "list"),
   snapshot: (id: string): string => line("snapshot", "info", id),
   createSnapshot: (sandbox: string, name: string): string =>

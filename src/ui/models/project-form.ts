@@ -1,179 +1,147 @@
 /** The inputs for a project's limits, policy and permissions. */
+import { isDeepStrictEqual } from "node:util";
 import { durationText, type Project } from "../../domain/index.ts";
-import { FORMATS, exactSize, type Input, type InputValues } from "./inputs.ts";
+import {
+  FORMATS,
+  type Fields,
+  type Input,
+  type InputValues,
+  exactSize,
+  readFields,
+} from "./inputs.ts";
 
-type Limit = keyof {
-  [Field in keyof Project as Field extends `${string}_s` | `max_${string}` ? Field : never]: true;
-};
-
-const KINDS = {
-  count: { format: FORMATS.count, write: String },
-  mebibytes: { format: FORMATS.mebibytes, write: (mib: number) => exactSize(mib * 1024 ** 2) },
-  bytes: { format: FORMATS.diskQuota, write: exactSize },
-  seconds: { format: FORMATS.seconds, write: durationText },
+/** By their formats. */
+const WRITERS = {
+  count: String,
+  memoryQuota: (mib: number) => exactSize(mib * 1024 ** 2),
+  diskQuota: exactSize,
+  bytesPerSecond: exactSize,
+  seconds: durationText,
 } as const;
 
-const limit = (
-  name: Limit,
-  kind: keyof typeof KINDS,
-  label: string,
-  hint: string,
-  flag: string,
-) => ({
+const limit = (name: string, kind: keyof typeof WRITERS, label: string, hint: string) => ({
   name,
   label,
   hint,
-  flag,
-  ...KINDS[kind],
+  format: FORMATS[kind],
+  write: WRITERS[kind],
 });
 
 const LIMITS = [
-  limit("max_sandboxes", "count", "Running sandboxes", "At once, on all nodes", "--max-sandboxes"),
+  limit("max_sandboxes", "count", "Running sandboxes", "At once, on all nodes"),
   limit(
     "max_memory_mib",
-    "mebibytes",
+    "memoryQuota",
     "Memory",
-    "Sum of the running sandboxes' sizes, such as 16Gi",
-    "--max-memory",
+    "Of all running sandboxes, in MiB or such as 16Gi",
   ),
-  limit("max_cpus", "count", "Processors", "Sum over the running sandboxes", "--max-cpus"),
+  limit("max_cpus", "count", "Processors", "Sum over the running sandboxes"),
   limit(
     "max_disk_bytes",
-    "bytes",
+    "diskQuota",
     "Disk",
-    "Resting sandboxes, snapshots, volumes and templates, such as 100Gi",
-    "--max-disk",
+    "Resting sandboxes, snapshots, volumes and templates, in MiB or such as 100Gi",
   ),
-  limit(
-    "max_starts_per_minute",
-    "count",
-    "Starts a minute",
-    "With copies and resumes",
-    "--max-starts-per-minute",
-  ),
-  limit(
-    "max_networks",
-    "count",
-    "Networks",
-    "Private networks, with their forks",
-    "--max-networks",
-  ),
+  limit("max_starts_per_minute", "count", "Starts a minute", "With copies and resumes"),
+  limit("max_networks", "count", "Networks", "Private networks, with their forks"),
   limit(
     "max_lifetime_s",
     "seconds",
     "Lifetime of a sandbox",
     "Running time after which a sandbox is deleted, or paused if it asks for that. Such as 24h",
-    "--max-lifetime",
   ),
   limit(
     "max_paused_s",
     "seconds",
     "Time paused",
     "After it a paused sandbox is deleted, such as 7d",
-    "--max-paused",
   ),
   limit(
     "sleep_after_s",
     "seconds",
     "Sleep after",
-    "Default time without use after which sandboxes sleep",
-    "--sleep-after",
+    "Default time without use after which sandboxes sleep; 0: never",
   ),
 ];
 
 const CEILINGS = [
   limit(
     "max_disk_bytes_per_s",
-    "bytes",
+    "bytesPerSecond",
     "Disk rate",
     "Most bytes in a second, such as 20Mi",
-    "--max-disk-rate",
   ),
-  limit("max_disk_iops", "count", "Disk requests", "Most requests in a second", "--max-disk-iops"),
+  limit("max_disk_iops", "count", "Disk requests", "Most requests in a second"),
   limit(
     "max_network_bytes_per_s",
-    "bytes",
+    "bytesPerSecond",
     "Network rate",
     "Most bytes in a second in each direction, such as 5Mi",
-    "--max-network-rate",
   ),
 ];
 
-const ruleInputs = (blank: [] | undefined): Input[] => [
+const lines = (name: string, label: string, hint: string): Input => ({
+  name,
+  label,
+  hint: `${hint}; one per line`,
+  kind: "lines",
+});
+
+const RULES: readonly Input[] = [
   {
     name: "network.allow_internet_access",
     label: "Deny everything else",
-    hint: "Guests reach only the allowed destinations",
+    hint: "Guests reach only the allowed destinations. Allowed without denied destinations have the same effect",
     kind: "checkbox",
     format: FORMATS.off,
-    flag: "--no-allow-internet-access",
   },
-  {
-    name: "network.allow_out",
-    label: "Allowed destinations",
-    hint: "Addresses, networks and domains; one per line. Without a denial, all else is denied",
-    kind: "lines",
-    blank,
-    flag: "--allow-out",
-  },
-  {
-    name: "network.deny_out",
-    label: "Denied destinations",
-    hint: "Addresses and networks; one per line",
-    kind: "lines",
-    blank,
-    flag: "--deny-out",
-  },
+  lines("network.allow_out", "Allowed destinations", "Addresses, networks and domains"),
+  lines("network.deny_out", "Denied destinations", "Addresses and networks"),
 ];
 
 const PERMISSIONS = [
-  {
-    name: "image_paths",
-    label: "Image folders",
-    hint: "Folders of the hosts with images",
-    flag: "--allow-image-path",
-  },
-  {
-    name: "private_addresses",
-    label: "Private addresses",
-    hint: "For registries and webhooks: HOST, HOST:PORT or CIDR",
-    flag: "--allow-address",
-  },
-  {
-    name: "registry_logins",
-    label: "Registry logins",
-    hint: "Registries for which the nodes' logins are used",
-    flag: "--allow-login",
-  },
-] as const;
+  lines("image_paths", "Image folders", "Folders of the hosts with images"),
+  lines(
+    "private_addresses",
+    "Private addresses",
+    "For registries and webhooks: HOST, HOST:PORT or CIDR",
+  ),
+  lines("registry_logins", "Registry logins", "Registries for which the nodes' logins are used"),
+];
 
-/** @param clears an empty input then removes the setting */
-export const projectInputs = (clears: boolean) => ({
-  limits: LIMITS.map((limit): Input => ({ ...limit, blank: clears ? null : undefined })),
-  policy: [
-    ...ruleInputs(clears ? [] : undefined),
-    ...CEILINGS.map((ceiling): Input => ({ ...ceiling, blank: clears ? null : undefined })),
-  ],
-  permissions: PERMISSIONS.map((permission): Input => ({
-    ...permission,
-    hint: `${permission.hint}; one per line`,
-    kind: "lines",
-    blank: clears ? [] : undefined,
-  })),
-});
+export const PROJECT_INPUTS = {
+  inputs: LIMITS,
+  folded: {
+    "Network rules and rate ceilings of each guest": [...RULES, ...CEILINGS],
+    "Access to the hosts and their network": PERMISSIONS,
+  },
+};
 
-export const projectValues = (project: Project): InputValues =>
-  Object.fromEntries([
-    [
-      "network.allow_internet_access",
-      project.network?.allow_internet_access === false ? "on" : "",
-    ] as const,
-    ...(["allow_out", "deny_out"] as const).map(
-      (list) => [`network.${list}`, (project.network?.[list] ?? []).join("\n")] as const,
-    ),
+export const projectValues = ({ network, ...project }: Project): InputValues => ({
+  "network.allow_internet_access": network?.allow_internet_access === false ? "on" : "",
+  "network.allow_out": network?.allow_out?.join("\n"),
+  "network.deny_out": network?.deny_out?.join("\n"),
+  ...Object.fromEntries([
     ...[...LIMITS, ...CEILINGS].map(({ name, write }) => {
       const value = project[name];
       return [name, typeof value === "number" ? write(value) : ""] as const;
     }),
-    ...PERMISSIONS.map(({ name }) => [name, (project[name] ?? []).join("\n")] as const),
-  ]);
+    ...PERMISSIONS.map(({ name }) => [name, [project[name] ?? []].flat().join("\n")] as const),
+  ]),
+});
+
+/** Returns the fields that differ from the project's settings. An emptied input lifts its setting. */
+export function toProjectChange(project: Project, fields: Fields): Fields {
+  const inputs = [...LIMITS, ...RULES, ...CEILINGS, ...PERMISSIONS];
+  const present = readFields(inputs, projectValues(project));
+  const toValue = (name: string): unknown => {
+    // The form has shown all rules.
+    if (name === "network") return { replace: true, ...(fields[name] as Fields | undefined) };
+    return fields[name] ?? (Array.isArray(present[name]) ? [] : null);
+  };
+  return Object.fromEntries(
+    Object.keys({ ...present, ...fields })
+      .filter((name) => !isDeepStrictEqual(fields[name], present[name]))
+      .map((name) => [name, toValue(name)]),
+  );
+}

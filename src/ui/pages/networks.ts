@@ -5,7 +5,18 @@ import {
   networkKey,
   qualifiedName,
 } from "../../domain/index.ts";
-import { commandBox, confirmLink, emptyState, facts, pageHead, timeAgo } from "../frame/bits.ts";
+import { type Action, actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { NETWORK_ACTIONS } from "../actions/networks.ts";
+import { sandboxStatus } from "../frame/status.ts";
+import {
+  type Member,
+  type Network,
+  networkPath,
+  networkStatus,
+  withStatuses,
+} from "../models/networks.ts";
+import { commandBox, emptyState, facts, pageHead, statusMark, timeAgo } from "../frame/bits.ts";
 import { describeLookups } from "../fragments/guest-facts.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { type Html, html, join } from "../frame/html.ts";
@@ -14,10 +25,9 @@ import { sandboxPath } from "../models/sandboxes.ts";
 import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
 import { type Note, forkNote, nameCell, notesCell, ownerNote } from "../fragments/cells.ts";
-import { type SortColumns, byNumber, byText, byTime } from "../models/sorting.ts";
+import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 
-export const networkPath = (network: NetworkRecord, action?: string): string =>
-  `/ui/networks/${encodeURIComponent(networkKey(network))}${action === undefined ? "" : `/${action}`}`;
+const { create, pause, resume, fork, remove } = NETWORK_ACTIONS;
 
 /** Sandboxes that the list names for each network. */
 const MAX_MEMBERS = 4;
@@ -47,25 +57,25 @@ const optionLines = (network: NetworkRecord): Html =>
 const originPath = (project: string | undefined, origin: string): string =>
   `/ui/networks?text=${encodeURIComponent(qualifiedName(project, origin))}`;
 
-const actions = (network: NetworkRecord, size = ""): Html =>
-  network.members.length === 0
-    ? confirmLink(networkPath(network, "delete"), "Delete", `danger ${size}`)
-    : join(
-        ["Pause", "Resume", "Fork"].map(
-          (verb) => html`${confirmLink(networkPath(network, verb.toLowerCase()), verb, size)} `,
-        ),
-      );
+const actions = (network: Network, visitor: Visitor, size = ""): Html =>
+  join(
+    [pause, resume, fork, remove].map((action: Action<Network>) =>
+      actionLink(action, network, visitor, { look: `${size} ${action.tone ?? ""}` }),
+    ),
+  );
 
-function row(network: NetworkRecord, now: number): Html {
-  const { name, project, members, forked_from: origin } = network;
+function row(network: NetworkRecord, visitor: Visitor): Html {
+  const { name, project, forked_from: origin } = network;
+  const { members } = withStatuses(network, visitor.services);
   const more = members.length > MAX_MEMBERS ? `+${members.length - MAX_MEMBERS}` : undefined;
-  return html`<tr>
+  return html`<tr id="network-${networkKey(network)}">
+    <td>${statusMark(networkStatus(members))}</td>
     ${nameCell({ href: networkPath(network), name })}
     <td>${network.subnet}</td>
     ${notesCell([origin && forkNote(originPath(project, origin), origin), ownerNote(network), ...listOptions(network)])}
     ${notesCell([...members.slice(0, MAX_MEMBERS).map(memberNote), more])}
-    <td>${timeAgo(network.created_at, now)}</td>
-    <td class="act">${actions(network, "small")}</td>
+    <td>${timeAgo(network.created_at, visitor.now)}</td>
+    <td class="act">${actions({ record: network, members }, visitor, "small")}</td>
   </tr>`;
 }
 
@@ -76,14 +86,15 @@ export const NETWORK_COLUMNS: SortColumns<NetworkRecord> = {
   Created: byTime((network) => network.created_at),
 };
 
-export const MEMBER_COLUMNS: SortColumns<NetworkMember> = {
+export const MEMBER_COLUMNS: SortColumns<Member> = {
+  Status: byStatus((member) => sandboxStatus(member.status)),
   Sandbox: byText((member) => member.name ?? member.sandbox_id),
   Address: byText((member) => member.address),
   Node: byText((member) => member.node_id),
 };
 
-export const networksPage = (list: ListPage<NetworkRecord>, now: number): Html =>
-  html`${pageHead({ title: "Networks", lead: "The sandboxes of a network reach each other by name, on any node.", actions: html`<a class="btn primary" href="/ui/new-network">New network</a>` })}
+export const networksPage = (list: ListPage<NetworkRecord>, visitor: Visitor): Html =>
+  html`${pageHead({ title: "Networks", lead: "The sandboxes of a network reach each other by name, on any node.", actions: actionLink(create, undefined, visitor) })}
   ${searchableList(list, {
     id: "networks",
     label: "Name, addresses or sandbox",
@@ -94,14 +105,15 @@ export const networksPage = (list: ListPage<NetworkRecord>, now: number): Html =
     ),
     rows: table(
       "Networks",
-      ["Network", "Addresses", "Notes", "Sandboxes", "Created", actionsHead],
-      list.items.map((network) => row(network, now)),
+      ["Status", "Network", "Addresses", "Notes", "Sandboxes", "Created", actionsHead],
+      list.items.map((network) => row(network, visitor)),
       { sorting: list.sorting, hasLines: true },
     ),
   })}`;
 
-const memberRow = (member: NetworkMember): Html =>
-  html`<tr>
+const memberRow = (member: Member): Html =>
+  html`<tr id="sandbox-${member.sandbox_id}">
+    <td>${statusMark(sandboxStatus(member.status))}</td>
     <th scope="row">
       <a class="row" href="${sandboxPath(member.sandbox_id)}"
         >${member.name ?? member.sandbox_id}</a
@@ -116,16 +128,17 @@ const memberRow = (member: NetworkMember): Html =>
   </tr>`;
 
 export const networkPage = (
-  network: NetworkRecord,
-  members: ListPage<NetworkMember>,
-  now: number,
+  { record: network, members: all }: Network,
+  members: ListPage<Member>,
+  visitor: Visitor,
 ): Html =>
-  html`${pageHead({ title: networkKey(network), lead: "Its sandboxes reach each other by name, on any node.", crumb: { href: "/ui/networks", text: "Networks" }, actions: actions(network) })}
+  html`${pageHead({ title: networkKey(network), lead: statusMark(networkStatus(all)), crumb: { href: "/ui/networks", text: "Networks" }, actions: actions({ record: network, members: all }, visitor) })}
     <section class="card">
       ${facts([
         ["Addresses", html`${network.subnet}${optionLines(network)}`],
         ["Fork of", network.forked_from],
-        ["Created", html`${timeAgo(network.created_at, now)} by ${network.created_by}`],
+        ["Not copied", network.not_copied?.join(", ")],
+        ["Created", html`${timeAgo(network.created_at, visitor.now)} by ${network.created_by}`],
       ])}
     </section>
     <section>
@@ -136,7 +149,7 @@ export const networkPage = (
         empty: emptyState("No sandbox is in it", "Start one with --network."),
         rows: table(
           "Sandboxes",
-          ["Sandbox", "Address", "Other names", "Node"],
+          ["Status", "Sandbox", "Address", "Other names", "Node"],
           members.items.map(memberRow),
           { sorting: members.sorting },
         ),

@@ -1,6 +1,9 @@
 /** A project's newest sandboxes, its limits, and this month's usage. */
 import { html } from "hono/html";
 import type { QuotaStatus, UsageReport, Project } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import { RUN_ACTIONS } from "../actions/run.ts";
+import { JOB_ACTIONS } from "../actions/template-jobs.ts";
 import { emulationNotice } from "../fragments/accelerators.ts";
 import { missingNodes } from "../frame/bits.ts";
 import { type SandboxRows, sandboxRows } from "../fragments/sandbox-list.ts";
@@ -32,8 +35,7 @@ export function projectOverviewPage(
   return html`<div class="head">
       <div><h1>Project ${project.name}</h1></div>
       <div class="acts">
-        <a class="btn primary" href="/ui/run">New sandbox</a
-        ><a class="btn" href="/ui/templates/new">New template</a>
+        ${actionLink(RUN_ACTIONS.create, undefined, rows.visitor)}${actionLink(JOB_ACTIONS.create, undefined, rows.visitor, { look: "" })}
       </div>
     </div>
     ${emulationNotice(rows.visitor.services.nodes.list())}

@@ -7,9 +7,12 @@ import {
   type UsageReport,
   type SuspensionReport,
 } from "../../domain/index.ts";
+import { TOKEN_ACTIONS } from "../actions/access-tokens.ts";
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { PROJECT_ACTIONS, projectPath } from "../actions/projects.ts";
 import {
   commandBox,
-  confirmLink,
   emptyState,
   facts,
   missingNodes,
@@ -29,9 +32,7 @@ import type { ListPage } from "../models/paging.ts";
 import { policyCard } from "../fragments/project-policy.ts";
 import { suspensionCard } from "../fragments/suspension.ts";
 
-export const PROJECTS = { href: "/ui/projects", text: "Projects" } as const;
-export const projectPath = (name: string, more = ""): string =>
-  `${PROJECTS.href}/${encodeURIComponent(name)}${more}`;
+const { create, edit, suspend, resume, remove } = PROJECT_ACTIONS;
 
 const COLUMNS: readonly (readonly [string, Resource, (value: number) => string])[] = [
   ["Running sandboxes", "sandboxes", String],
@@ -53,7 +54,7 @@ function row({ project, limits, used, suspended }: ProjectRow): Html {
       }
     </td>`;
   });
-  return html`<tr>
+  return html`<tr id="project-${project}">
     <th scope="row">
       <a class="row" href="${projectPath(project)}">${project}</a
       >${suspended === undefined ? nothing : html` <span class="sub">suspended</span>`}
@@ -69,11 +70,11 @@ const lastKnown = (quotas: readonly QuotaStatus[]): Html => {
     : html`<p class="err">No response from ${silent.join(", ")}: the last known use counts.</p>`;
 };
 
-export const projectsPage = (list: ListPage<ProjectRow>): Html =>
+export const projectsPage = (list: ListPage<ProjectRow>, visitor: Visitor): Html =>
   html`${pageHead({
     title: "Projects",
     lead: "A project's tokens see only what it owns, and what is shared with all projects.",
-    actions: html`<a class="btn primary" href="/ui/new-project">New project</a>`,
+    actions: actionLink(create, undefined, visitor),
   })}
   ${lastKnown(list.items)}
   ${searchableList(list, {
@@ -90,26 +91,21 @@ export const projectsPage = (list: ListPage<ProjectRow>): Html =>
   })}`;
 
 export function projectPage(
-  project: Project,
+  project: Project & { readonly owned: readonly string[] },
   quota: QuotaStatus,
   report: UsageReport,
-  now: number,
+  visitor: Visitor,
   suspension?: SuspensionReport,
 ): Html {
   const { name } = project;
-  const toggle =
-    project.suspended === undefined
-      ? html`<a class="btn" href="${projectPath(name, "/suspend")}">Suspend</a>`
-      : confirmLink(projectPath(name, "/resume"), "Resume");
+  const { now } = visitor;
   const disk = Object.entries(quota.disk).map(([kind, bytes]) => `${kind} ${formatSize(bytes)}`);
   return html`${pageHead({
       title: name,
       lead: html`Created ${timeAgo(project.created_at, now)} by ${project.created_by}.`,
-      crumb: PROJECTS,
+      crumb: { href: "/ui/projects", text: "Projects" },
       actions: html`<a class="btn" href="/ui/sandboxes?project=${name}">Sandboxes</a
-        ><a class="btn" href="/ui/tokens/new?project=${name}">Make a token</a
-        ><a class="btn" href="${projectPath(name, "/edit")}">Edit</a
-        >${toggle}${confirmLink(projectPath(name, "/delete"), "Delete", "danger")}`,
+        >${actionLink(TOKEN_ACTIONS.create, undefined, visitor, { look: "", query: { project: name } })}${actionLink(edit, project, visitor)}${actionLink(suspend, project, visitor)}${actionLink(resume, project, visitor)}${actionLink(remove, project, visitor)}`,
     })}
     ${suspension === undefined ? nothing : suspensionCard(suspension, now)}
     ${lastKnown([quota])}${limitsTable(quota)}${graphsPlaceholder({ project: name })}
@@ -122,6 +118,7 @@ export function projectPage(
     <section class="card">
       <h2>Facts</h2>
       ${facts([
+        ["Owns", project.owned.join(", ")],
         ["Disk", disk.join(", ")],
         ["Sandboxes sleep", sleepText(project)],
         ["Image folders", project.image_paths?.join(", ") || "none"],

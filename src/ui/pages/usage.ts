@@ -1,13 +1,15 @@
 /** Shows what projects have consumed in a period, and one project's limits with their use. */
 
 import {
+  type AppError,
   type QuotaStatus,
   USAGE_PERIODS,
   type UsageReport,
   type UsageRow,
   durationText,
 } from "../../domain/index.ts";
-import { missingNodes, useMeter } from "../frame/bits.ts";
+import { missingNodes, pageHead, useMeter } from "../frame/bits.ts";
+import { sentence } from "../models/templates.ts";
 import { formatSize } from "../frame/format.ts";
 import { join, html, nothing, type Html } from "../frame/html.ts";
 import { folded, paged, searchField, sortField } from "../fragments/lists.ts";
@@ -43,7 +45,7 @@ export function limitsTable({ limits, used }: QuotaStatus): Html {
       row("Disk", formatSize, limits.max_disk_bytes, used.disk_bytes),
       row("Starts a minute", String, limits.max_starts_per_minute, used.starts_per_minute),
       row("Lifetime of a sandbox", durationText, limits.max_lifetime_s),
-      row("Networks", String, limits.max_networks),
+      row("Networks", String, limits.max_networks, used.networks),
       row("Time paused", durationText, limits.max_paused_s),
     ],
   );
@@ -83,7 +85,7 @@ export const usageTable = (
     ],
     items.map(
       (row) =>
-        html`<tr>
+        html`<tr id="usage-${row.project}-${row.period_start}">
           <th scope="row">${projectLink(row)}</th>
           <td class="num">
             ${row.period_start.slice(0, period === "hour" ? 16 : 10).replace("T", " ")}
@@ -99,47 +101,43 @@ export const usageTable = (
     { sorting },
   );
 
-interface UsageChoice {
-  readonly project?: string | undefined;
-  readonly to?: string | undefined;
-}
+/** The address's query, with the defaults that the page has applied. */
+export type UsageChoice = Readonly<Partial<Record<"project" | "from" | "to" | "period", string>>>;
 
 const periodForm = (
-  { since, period }: UsageReport,
-  { project = "", to = "" }: UsageChoice,
-  sorting: Sorting,
+  { project = "", from = "", to = "", period }: UsageChoice,
+  sorting?: Sorting,
 ): Html =>
   html`<form class="filter" method="get" action="/ui/usage">
     ${searchField("project", "Project", project)}
-    <label for="from">From</label
-    ><input type="date" id="from" name="from" value="${since.slice(0, 10)}" />
+    <label for="from">From</label><input type="date" id="from" name="from" value="${from}" />
     <label for="to">To</label><input type="date" id="to" name="to" value="${to}" />
     <label for="period">Rows</label
     ><select id="period" name="period">
       ${join(USAGE_PERIODS.map((other) => html`<option value="${other}" ${other === period ? html` selected` : nothing}>${other === "total" ? "Totals" : `By ${other}`}</option>`))}
     </select>
-    ${sortField(sorting)}
+    ${sorting && sortField(sorting)}
     <button class="btn">Show</button
     ><button class="btn" name="format" value="csv">Download CSV</button>
   </form>`;
 
+export const usageRefusal = (title: string, choice: UsageChoice, error: AppError): Html =>
+  html`${pageHead({ title, lead: html`<span class="err">${sentence(error.message)}</span>` })}${periodForm(choice)}`;
+
 /** @param quota absent for all projects, and for a deleted one */
-export const usagePage = (
+export function usagePage(
   title: string,
   report: UsageReport,
   choice: UsageChoice,
   rows: ListPage<UsageRow>,
   quota?: QuotaStatus,
-): Html =>
-  html`<div class="head">
-      <div>
-        <h1>${title}</h1>
-        <p class="lead">
-          ${report.items.length === 0 ? "Nothing was consumed" : "What was consumed"} since
-          ${report.since.slice(0, 10)}.
-        </p>
-      </div>
-    </div>
-    ${folded(periodForm(report, choice, rows.sorting), false, "Period, order and download")}${missingNodes(report.unanswered)}
-    ${quota === undefined ? nothing : limitsTable(quota)}
-    ${report.items.length === 0 ? nothing : html`<section>${paged(rows, usageTable({ ...report, items: rows.items }, rows.sorting))}</section>`}`;
+): Html {
+  const { items, since, period, unanswered } = report;
+  const from = since.slice(0, 10);
+  const days = choice.to ? `from ${from} to ${choice.to}` : `since ${from}`;
+  const lead = `${items.length === 0 ? "Nothing" : "What"} was consumed ${days}.`;
+  return html`${pageHead({ title, lead })}
+  ${folded(periodForm({ ...choice, from, period }, rows.sorting), false, "Period, order and download")}${missingNodes(unanswered)}
+  ${quota === undefined ? nothing : limitsTable(quota)}
+  ${items.length === 0 ? nothing : html`<section>${paged(rows, usageTable({ ...report, items: rows.items }, rows.sorting))}</section>`}`;
+}

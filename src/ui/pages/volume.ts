@@ -1,57 +1,42 @@
 /** The page of one volume, with its snapshots. */
-import type { VolumeInfo, VolumeSnapshot } from "../../domain/index.ts";
-import { confirmLink, emptyState, facts, pageHead, statusMark, timeAgo } from "../frame/bits.ts";
+import type { VolumeSnapshot } from "../../domain/index.ts";
+import { type Action, actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { VOLUME_ACTIONS, VOLUME_SNAPSHOT_ACTIONS } from "../actions/volumes.ts";
+import type { Volume } from "../models/volumes.ts";
+import { emptyState, facts, pageHead, statusMark, timeAgo } from "../frame/bits.ts";
 import { checkpointText } from "../fragments/copies.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { formatSize } from "../frame/format.ts";
-import { html, nothing, type Html } from "../frame/html.ts";
-import {
-  recoverLink,
-  volumeKey,
-  volumePath,
-  volumeSize,
-  volumeStatus,
-  volumeUsers,
-} from "./volumes.ts";
+import { html, join, type Html } from "../frame/html.ts";
+import { volumeSize, volumeStatus, volumeUsers } from "./volumes.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import type { Names } from "../models/names.ts";
 
-export const volumeSnapshotPath = (volume: VolumeInfo, name: string, action: string): string =>
-  `/ui/volume-snapshots/${encodeURIComponent(`${volumeKey(volume)}:${name}`)}/${action}`;
+const { takeSnapshot, resize, copies, move, recover, remove } = VOLUME_ACTIONS;
+const { copySnapshot, rollBack, removeSnapshot } = VOLUME_SNAPSHOT_ACTIONS;
 
-function snapshotRow(volume: VolumeInfo, snapshot: VolumeSnapshot, now: number): Html {
-  const path = (action: string): string => volumeSnapshotPath(volume, snapshot.name, action);
-  const actions = html`<a class="btn small" href="${path("copy")}">New volume</a>
-    ${confirmLink(path("rollback"), "Roll back", "small")}
-    ${confirmLink(path("delete"), "Delete", "danger small")}`;
-  return html`<tr>
+function snapshotRow(volume: Volume, snapshot: VolumeSnapshot, visitor: Visitor): Html {
+  const actions = [copySnapshot, rollBack, removeSnapshot].map((action: Action<unknown>) =>
+    actionLink(action, { volume, snapshot }, visitor, { look: `small ${action.tone ?? ""}` }),
+  );
+  return html`<tr id="snapshot-${snapshot.name}">
     <th scope="row"><span class="name">${snapshot.name}</span></th>
     <td class="num">${formatSize(snapshot.used_bytes)}</td>
-    <td class="num">${timeAgo(snapshot.created_at, now)}</td>
-    <td class="act">${volume.unreachable === true ? nothing : actions}</td>
+    <td class="num">${timeAgo(snapshot.created_at, visitor.now)}</td>
+    <td class="act">${join(actions)}</td>
   </tr>`;
 }
 
-/** @param hasOthers whether the cluster has a node to which the volume could move */
-export function volumePage(
-  volume: VolumeInfo,
-  names: Names,
-  now: number,
-  hasOthers: boolean,
-): Html {
-  const { name, node_id, project, snapshots = [], unreachable } = volume;
-  const remove = confirmLink(volumePath(volume, "/delete"), "Delete", "danger");
-  const actions = html`<a class="btn primary" href="${volumePath(volume, "/snapshot")}"
-      >Take snapshot</a
-    >
-    <a class="btn" href="${volumePath(volume, "/resize")}">Resize</a>
-    <a class="btn" href="${volumePath(volume, "/copies")}">Copies</a>
-    ${hasOthers ? confirmLink(volumePath(volume, "/move"), "Move") : nothing} ${remove}`;
+export function volumePage(volume: Volume, names: Names, visitor: Visitor): Html {
+  const { name, node_id, project, snapshots = [] } = volume;
+  const { now } = visitor;
+  const actions: Action<Volume>[] = [takeSnapshot, resize, copies, move, recover, remove];
   return html`${pageHead({
       title: name,
       lead: statusMark(volumeStatus(volume)),
       crumb: { href: "/ui/volumes", text: "Volumes" },
-      actions: unreachable === true ? html`${recoverLink(volume)} ${remove}` : actions,
+      actions: join(actions.map((action) => actionLink(action, volume, visitor))),
     })}
     <section class="card">
       ${facts([
@@ -76,7 +61,7 @@ export function volumePage(
           : table(
               "Snapshots",
               ["Snapshot", "Space", "Taken", actionsHead],
-              snapshots.map((snapshot) => snapshotRow(volume, snapshot, now)),
+              snapshots.map((snapshot) => snapshotRow(volume, snapshot, visitor)),
             )
       }
     </section>`;

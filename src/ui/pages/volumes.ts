@@ -1,14 +1,17 @@
 /** The list of the cluster's volumes. */
+import type { VolumeInfo, VolumeList } from "../../domain/index.ts";
+import { actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { VOLUME_ACTIONS } from "../actions/volumes.ts";
 import {
-  findLosses,
-  qualifiedName,
-  type VolumeLoss,
-  type VolumeInfo,
-  type VolumeList,
-} from "../../domain/index.ts";
+  type Volume,
+  listHolders,
+  readUse,
+  volumePath,
+  volumeReference,
+} from "../models/volumes.ts";
 import {
   commandBox,
-  confirmLink,
   emptyState,
   missingNodes,
   pageHead,
@@ -17,13 +20,12 @@ import {
   useMeter,
 } from "../frame/bits.ts";
 import { checkpointText } from "../fragments/copies.ts";
-import { selectionBar } from "../fragments/selection-bar.ts";
+import { selectionBar } from "../fragments/selection-actions.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { count, formatSize } from "../frame/format.ts";
-import { html, join, nothing, type Html } from "../frame/html.ts";
+import { html, join, type Html } from "../frame/html.ts";
 import { status, type Status } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { shortList } from "../models/redo.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { andMore, searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
@@ -38,40 +40,12 @@ import {
 } from "../fragments/cells.ts";
 import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 
-export const volumeKey = ({ project, name }: VolumeInfo): string => qualifiedName(project, name);
-export const volumePath = (volume: VolumeInfo, more: string): string =>
-  `/ui/volumes/${encodeURIComponent(volumeKey(volume))}${more}`;
+const { create, move, recover, remove } = VOLUME_ACTIONS;
 
-/** Leaves out a temporary guest, which gives up the disk on request. */
-const listHolders = ({ used_by, needed_by }: VolumeInfo) =>
-  used_by.filter(
-    (user) => needed_by?.some(({ sandbox_id }) => sandbox_id === user.sandbox_id) ?? true,
-  );
-
-/** @param loss absent for a move, which only the sandbox with the disk prevents */
-export function unlessUsed(
-  volume: VolumeInfo,
-  names: Names,
-  loss?: VolumeLoss,
-): { blocked?: string } {
-  const lost = loss ? findLosses({ of: "volume", loss, needs: volume.needed_by ?? [] }) : [];
-  const holders = listHolders(volume).map(({ sandbox_id }) => sandbox_id);
-  const users = [...new Set([...holders, ...lost.map(({ id }) => id)])];
-  if (users.length === 0) return {};
-  return {
-    blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users.map(names.sandbox))}.`,
-  };
-}
-
-export function volumeStatus({
-  unreachable,
-  used_by,
-  needed_by = [],
-  use_unknown_on,
-}: VolumeInfo): Status {
-  if (unreachable === true) return status("UNREACHABLE");
-  if (used_by.length + needed_by.length > 0) return { word: "In use", shape: "ready", tone: "ok" };
-  return { word: use_unknown_on ? "Use unknown" : "Free", shape: "waiting", tone: "idle" };
+export function volumeStatus(volume: VolumeInfo): Status {
+  if (volume.unreachable === true) return status("UNREACHABLE");
+  const word = readUse(volume);
+  return { ...status(word === "In use" ? "OK" : "PENDING"), word };
 }
 
 /** Says how each sandbox uses the volume, by the sandbox's id. */
@@ -104,11 +78,6 @@ export const volumeSize = ({ unreachable, used_bytes, size_bytes }: VolumeInfo):
     : html`${useMeter("Space used", used_bytes, size_bytes)}${formatSize(used_bytes)} of
       ${formatSize(size_bytes)}`;
 
-export const recoverLink = (volume: VolumeInfo, kind = ""): Html =>
-  volume.checkpoint === undefined
-    ? nothing
-    : confirmLink(volumePath(volume, "/recover"), "Recover", kind);
-
 /** Sandboxes that the list names for each volume. */
 const MAX_USERS = 3;
 
@@ -121,7 +90,8 @@ function userNotes(volume: VolumeInfo, names: Names): Notes {
   return uses.size > MAX_USERS ? [...notes, `+${uses.size - MAX_USERS}`] : notes;
 }
 
-function row(volume: VolumeInfo, names: Names, now: number, hasOthers: boolean): Html {
+function row(volume: Volume, names: Names, visitor: Visitor): Html {
+  const { now } = visitor;
   const { name, node_id, copies, snapshots = [] } = volume;
   const notes = [
     ownerNote(volume),
@@ -130,15 +100,15 @@ function row(volume: VolumeInfo, names: Names, now: number, hasOthers: boolean):
       ? undefined
       : { text: `copies on ${count(copies, "node")}`, content: checkpointText(volume, now) },
   ];
-  return html`<tr>
+  return html`<tr id="volume-${volumeReference(volume)}">
     <td>${statusMark(volumeStatus(volume))}</td>
-    ${nameCell({ href: volumePath(volume, ""), name, selectionId: volumeKey(volume) })}
+    ${nameCell({ href: volumePath(volume), name, selectionId: volumeReference(volume) })}
     ${linkCell(`/ui/nodes/${node_id}`, node_id)}
     <td>${volumeSize(volume)}</td>
     ${notesCell(userNotes(volume, names))}${notesCell(notes)}
     <td>${timeAgo(volume.created_at, now)}</td>
     <td class="act">
-      ${volume.unreachable === true ? recoverLink(volume, "small") : hasOthers ? confirmLink(volumePath(volume, "/move"), "Move", "small") : nothing}${confirmLink(volumePath(volume, "/delete"), iconLabel("delete", "Delete"), "danger small")}
+      ${[recover, move].map((action) => actionLink(action, volume, visitor, { look: "small" }))}${actionLink(remove, volume, visitor, { text: iconLabel("delete", "Delete"), look: "danger small" })}
     </td>
   </tr>`;
 }
@@ -154,18 +124,16 @@ export const VOLUME_COLUMNS: SortColumns<VolumeInfo> = {
   Created: byTime((volume) => volume.created_at),
 };
 
-/** @param hasOthers whether the cluster has a node to which a volume could move */
 export const volumesPage = (
-  list: ListPage<VolumeInfo>,
+  list: ListPage<Volume>,
   unanswered: VolumeList["unanswered"],
   names: Names,
-  now: number,
-  hasOthers: boolean,
+  visitor: Visitor,
 ): Html =>
   html`${pageHead({
     title: "Volumes",
     lead: "Disks that outlive their sandboxes. A volume follows its sandboxes between nodes.",
-    actions: html`<a class="btn primary" href="/ui/new-volume">New volume</a>`,
+    actions: actionLink(create, undefined, visitor),
   })}
   ${missingNodes(unanswered)}
   ${searchableList(list, {
@@ -177,11 +145,11 @@ export const volumesPage = (
       commandBox(commandLines.of("volume", "create", "NAME"), "Or"),
     ),
     rows: join([
-      selectionBar("volumes"),
+      selectionBar("volumes", visitor),
       table(
         "Volumes",
         HEADS,
-        list.items.map((volume) => row(volume, names, now, hasOthers)),
+        list.items.map((volume) => row(volume, names, visitor)),
         { sorting: list.sorting, hasLines: true },
       ),
     ]),

@@ -1,15 +1,16 @@
-/** Pages about webhooks: the list, one with its failures, and the only page that shows a secret. */
-import type {
-  CreatedWebhook,
-  WebhookFailure,
-  WebhookInfo,
-  WebhookList,
-  WebhookProgress,
+/** The list of webhooks, and one webhook with its failures. */
+import {
+  type WebhookFailure,
+  type WebhookInfo,
+  type WebhookList,
+  type WebhookProgress,
+  webhookState,
 } from "../../domain/index.ts";
+import { type Action, actionLink } from "../actions/action.ts";
+import type { Visitor } from "../frame/visitor.ts";
+import { WEBHOOK_ACTIONS, webhookPath } from "../actions/webhooks.ts";
 import {
   commandBox,
-  confirmLink,
-  copyable,
   emptyState,
   facts,
   missingNodes,
@@ -18,29 +19,25 @@ import {
   timeAgo,
 } from "../frame/bits.ts";
 import { table } from "../fragments/tables.ts";
-import { html, join, nothing, type Html } from "../frame/html.ts";
+import { html, join, type Html } from "../frame/html.ts";
 import { status, type Status } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
 import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 
-export const WEBHOOKS = { href: "/ui/webhooks", text: "Webhooks" } as const;
-export const webhookPath = (name: string, more = ""): string =>
-  `${WEBHOOKS.href}/${encodeURIComponent(name)}${more}`;
+const { create, test, retry, edit, remove } = WEBHOOK_ACTIONS;
 
-export function webhookStatus({ failing, pending }: WebhookProgress): Status {
-  if (failing > 0) return { word: "Failing", shape: "failed", tone: "bad" };
-  return status(pending > 0 ? "PENDING" : "OK");
-}
+export const webhookStatus = (hook: WebhookProgress): Status =>
+  webhookState(hook) === "OK" ? status("OK") : { ...status("FAILED"), word: "Failing" };
 
 const lastDelivery = ({ last_delivered_at: at }: WebhookProgress, now: number): Html =>
   at === undefined ? html`none yet` : timeAgo(at, now);
 
 const row = (hook: WebhookList["items"][number], now: number): Html =>
-  html`<tr>
+  html`<tr id="webhook-${hook.name}">
     <td>${statusMark(webhookStatus(hook))}</td>
-    <th scope="row"><a class="row" href="${webhookPath(hook.name)}">${hook.name}</a></th>
+    <th scope="row"><a class="row" href="${webhookPath(hook)}">${hook.name}</a></th>
     <td><span class="clip" title="${hook.origin}">${hook.origin}</span></td>
     <td>${hook.events.join(", ")}</td>
     <td class="num">${hook.pending}</td>
@@ -62,12 +59,12 @@ export const WEBHOOK_COLUMNS: SortColumns<WebhookList["items"][number]> = {
 export const webhooksPage = (
   list: ListPage<WebhookList["items"][number]>,
   unanswered: WebhookList["unanswered"],
-  now: number,
+  visitor: Visitor,
 ): Html =>
   html`${pageHead({
     title: "Webhooks",
     lead: "Signed requests that tell other programs about templates, snapshots and sandboxes.",
-    actions: html`<a class="btn primary" href="/ui/new-webhook">New webhook</a>`,
+    actions: actionLink(create, undefined, visitor),
   })}
   ${missingNodes(unanswered)}
   ${searchableList(list, {
@@ -81,13 +78,13 @@ export const webhooksPage = (
     rows: table(
       "Webhooks",
       HEADS,
-      list.items.map((hook) => row(hook, now)),
+      list.items.map((hook) => row(hook, visitor.now)),
       { sorting: list.sorting },
     ),
   })}`;
 
 const failureRow = (failure: WebhookFailure, now: number): Html =>
-  html`<tr>
+  html`<tr id="failure-${failure.node_id}-${failure.event_id}">
     <td>${failure.state}</td>
     <th scope="row">${failure.type}<span class="sub">${failure.subject}</span></th>
     <td class="wide">${failure.error}</td>
@@ -96,17 +93,16 @@ const failureRow = (failure: WebhookFailure, now: number): Html =>
     <td class="num">${timeAgo(failure.at, now)}</td>
   </tr>`;
 
-export const webhookPage = (hook: WebhookInfo, now: number): Html =>
+export const webhookPage = (hook: WebhookInfo, visitor: Visitor): Html =>
   html`${pageHead({
       title: html`${hook.name} ${statusMark(webhookStatus(hook))}`,
       lead: `Sends its events to ${hook.origin}. The rest of the address may be secret, and is not shown.`,
-      crumb: WEBHOOKS,
-      actions: join([
-        confirmLink(webhookPath(hook.name, "/test"), "Test"),
-        hook.failing > 0 ? confirmLink(webhookPath(hook.name, "/retry"), "Retry now") : nothing,
-        html`<a class="btn" href="${webhookPath(hook.name, "/edit")}">Edit</a>`,
-        confirmLink(webhookPath(hook.name, "/delete"), "Delete", "danger"),
-      ]),
+      crumb: { href: "/ui/webhooks", text: "Webhooks" },
+      actions: join(
+        [test, retry, edit, remove].map((action: Action<WebhookInfo>) =>
+          actionLink(action, hook, visitor),
+        ),
+      ),
     })}
     ${missingNodes(hook.unanswered)}
     <div class="card">
@@ -114,10 +110,10 @@ export const webhookPage = (hook: WebhookInfo, now: number): Html =>
         ["Events", hook.events.join(", ")],
         ["Project", hook.project],
         ["Waiting", String(hook.pending)],
-        ["Oldest waiting", hook.oldest_pending_at && timeAgo(hook.oldest_pending_at, now)],
+        ["Oldest waiting", hook.oldest_pending_at && timeAgo(hook.oldest_pending_at, visitor.now)],
         ["Dropped", `${hook.dropped}, each after ${hook.attempts} attempts`],
-        ["Last delivery", lastDelivery(hook, now)],
-        ["Created", html`${timeAgo(hook.created_at, now)} by ${hook.created_by}`],
+        ["Last delivery", lastDelivery(hook, visitor.now)],
+        ["Created", html`${timeAgo(hook.created_at, visitor.now)} by ${hook.created_by}`],
       ])}
     </div>
     <section>
@@ -128,22 +124,7 @@ export const webhookPage = (hook: WebhookInfo, now: number): Html =>
           : table(
               "Latest failures",
               ["State", "Event", "Error", "Attempts", "Node", "Time"],
-              hook.failures.map((failure) => failureRow(failure, now)),
+              hook.failures.map((failure) => failureRow(failure, visitor.now)),
             )
       }
     </section>`;
-
-export const webhookSecretPage = ({ name, origin }: CreatedWebhook, secret: string): Html =>
-  html`${pageHead({
-      title: "The webhook was created",
-      lead: "The receiver checks signatures with this secret. It is shown here only.",
-      crumb: WEBHOOKS,
-    })}
-    <div class="card" id="made">
-      ${facts([
-        ["Secret", copyable(secret)],
-        ["Name", name],
-        ["Receiver", origin],
-      ])}
-    </div>
-    <p class="next"><a class="btn" href="${webhookPath(name)}">Open the webhook</a></p>`;

@@ -49,7 +49,6 @@ import { registerSelections } from "./action-selections.ts";
 import { registerHistory } from "./history.ts";
 import { registerDoctor } from "./doctor.ts";
 import { registerProjects } from "./projects.ts";
-import { registerRecovery } from "./recovery.ts";
 import { registerNetworks } from "./networks.ts";
 import { registerSecrets } from "./secrets.ts";
 import { registerVolumes } from "./volumes.ts";
@@ -197,7 +196,6 @@ export function createUi(deps: UiDependencies): Hono & {
   registerVolumes(app, ui);
   registerNetworks(app, ui);
   registerSecrets(app, ui);
-  registerRecovery(app, ui);
   registerWebhooks(app, ui);
   registerSelection(app, ui);
   registerRetention(app, ui);

@@ -12,7 +12,6 @@ import type {
   Services,
   Random,
   SignIns,
-  WebhookService,
 } from "../../domain/index.ts";
 import type { PageContext, PageView } from "../frame/layout.ts";
 import type { Session } from "../frame/session.ts";
@@ -99,8 +98,6 @@ export interface UiDependencies {
   readonly api: PageApi;
   /** Absent if no command line has started the daemon. */
   readonly toCommandLine?: ToCommandLine | undefined;
-  /** Returns the webhooks of a project, or all of them. Absent if this server has none. */
-  readonly webhooksOf?: (project: string | undefined) => WebhookService;
   readonly signIns: SignIns;
   readonly bundleFiles: BundleFiles;
   readonly sandboxApi: SandboxApi;

@@ -25,7 +25,6 @@ export async function showProjectOverview(
     title: `Project ${project}`,
     tone: "idle",
     section: "overview",
-    path: "/ui/",
     body: projectOverviewPage(services.projects.get(project), quota, usage, rows),
   });
 }

@@ -1,39 +1,42 @@
 /** Page about quotas and usage, and its download as CSV. */
-import { Hono } from "hono";
-import { USAGE_PERIODS, auditTime, usageCsv, withoutUndefined } from "../../domain/index.ts";
+import type { Hono } from "hono";
+import {
+  type UsageReport,
+  isAppError,
+  toApiPath,
+  usageCsv,
+  withoutUndefined,
+} from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { USAGE_COLUMNS, usagePage } from "../pages/usage.ts";
-import { pagePath } from "./addresses.ts";
-import type { Ui, UiContext, UiEnv } from "./context.ts";
+import { unlessRefused } from "../models/lookups.ts";
 import { takeListPage } from "../models/paging.ts";
+import { USAGE_COLUMNS, type UsageChoice, usagePage, usageRefusal } from "../pages/usage.ts";
+import { pagePath } from "./addresses.ts";
+import type { Ui, UiEnv } from "./context.ts";
+import { catchRefusal } from "./form-requests.ts";
 
-const DAY_MS = 86_400_000;
-
-/** @throws AppError invalid_request */
-function readRequest(c: UiContext, now: number) {
-  const { from, to, period: wanted } = c.req.query();
-  const project = c.req.query("project") || c.get("access").caller?.project;
-  const period =
-    USAGE_PERIODS.find((period) => period === wanted) ??
-    (project === undefined ? undefined : "day");
-  // The last day belongs to the period.
-  const until = to
-    ? new Date(Date.parse(auditTime(to, now, "until")) + DAY_MS).toISOString()
-    : undefined;
-  return withoutUndefined({
-    project,
-    period,
-    since: from ? auditTime(from, now, "since") : undefined,
-    until,
+const toQuery = ({ project, from, to, period }: UsageChoice) =>
+  withoutUndefined({
+    project: project || undefined,
+    since: from || undefined,
+    // The last day belongs to the period.
+    until: to ? `${to}T23:59:59Z` : undefined,
+    period: period || (project ? "day" : undefined),
   });
-}
 
 export function registerUsage(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
+  const { services } = ui;
   app.get("/usage", async (c) => {
-    const request = readRequest(c, clock.now());
-    const { project } = request;
-    const report = await services.usage.report(request);
+    const visitor = c.get("visitor");
+    const project = c.req.query("project")?.trim() || visitor.caller.project;
+    const choice = { ...c.req.query(), project: project ?? "" };
+    const query = toQuery(choice);
+    const request = { route: "GET /v1/usage", query } as const;
+    const title = project === undefined ? "Usage" : `Usage of ${project}`;
+    const view = { title, tone: "idle", section: "usage" } as const;
+    const report = await catchRefusal(() => visitor.call<UsageReport>(request));
+    if (isAppError(report))
+      return ui.show(c, { ...view, body: usageRefusal(title, choice, report) }, report.row.status);
     if (c.req.query("format") === "csv") {
       const name = report.unanswered.length === 0 ? "usage" : "usage-incomplete";
       return c.body(usageCsv(report.items), 200, {
@@ -41,23 +44,18 @@ export function registerUsage(app: Hono<UiEnv>, ui: Ui): void {
         "content-disposition": `attachment; filename="${name}.csv"`,
       });
     }
-    const known = services.projects.list().find(({ name }) => name === project);
+    const known =
+      project === undefined ? undefined : unlessRefused(() => services.projects.get(project));
     const quota = known && (await services.usage.quota(known.name));
-    const title = project === undefined ? "Usage" : `Usage of ${project}`;
+    const rows = takeListPage(report.items, pagePath(c), (row) => [row.project], {
+      columns: USAGE_COLUMNS,
+    });
+    const options = Object.entries(query).flatMap(([name, value = ""]) => [`--${name}`, value]);
     return ui.show(c, {
-      title,
-      tone: "idle",
-      section: "usage",
-      path: pagePath(c),
-      jsonUrl: `/v1/usage?${new URLSearchParams(request as Record<string, string>).toString()}`,
-      command: commandLines.usage(),
-      body: usagePage(
-        title,
-        report,
-        { project, to: c.req.query("to") },
-        takeListPage(report.items, pagePath(c), (row) => [row.project], { columns: USAGE_COLUMNS }),
-        quota,
-      ),
+      ...view,
+      jsonUrl: toApiPath(request),
+      command: commandLines.of("usage", ...options),
+      body: usagePage(title, report, choice, rows, quota),
     });
   });
 }

@@ -6,7 +6,7 @@ import {
   NETWORKS_BY_PROJECT,
   SECRETS_BY_PROJECT,
   WEBHOOKS_BY_PROJECT,
-  AppError,
+  assertOwnsNothing,
   type Services,
   splitName,
   toAuthorityId,
@@ -20,7 +20,10 @@ export interface ProjectDeletionDeps extends NodeDeps<"clock" | "records"> {
 const TAGS_BY_PROJECT = defineIndex("tag", ({ name }) => [splitName(name).project ?? []].flat());
 
 /** Names the kinds of objects that the project has. The lists include nodes that are down. */
-async function listOwned({ clock, records, services }: ProjectDeletionDeps, project: string) {
+export async function listOwned(
+  { clock, records, services }: ProjectDeletionDeps,
+  project: string,
+): Promise<string[]> {
   const [sandboxes, volumes] = await Promise.all([
     services.sandboxes.list({ cluster: true, project, limit: 1 }),
     services.volumes.list(project),
@@ -48,11 +51,7 @@ async function listOwned({ clock, records, services }: ProjectDeletionDeps, proj
 export async function deleteProject(deps: ProjectDeletionDeps, name: string): Promise<void> {
   const { records, services } = deps;
   services.projects.get(name);
-  const owned = await listOwned(deps, name);
-  if (owned.length > 0) {
-    const text = `project ${name} still has ${owned.join(", ")}: revoke or delete them first`;
-    throw new AppError("project_in_use", text);
-  }
+  assertOwnsNothing(name, await listOwned(deps, name));
   for (const tag of records.index(TAGS_BY_PROJECT).list(name)) {
     await records.update("tag", tag.name, (current) => current && null);
   }

@@ -6,6 +6,7 @@ import {
   type NetworkRecord,
   type SandboxInfo,
   assertMayWorkIn,
+  isAffectedBy,
   networkKey,
   timestampNow,
   withoutUndefined,
@@ -57,9 +58,6 @@ const listMembers = (networks: readonly NetworkRecord[]): NetworkMember[] => [
 const toTarget = ({ sandbox_id, created_at, node_id, name }: Target): Target =>
   withoutUndefined({ sandbox_id, created_at, node_id, name });
 
-const isRunning = ({ status }: SandboxInfo): boolean =>
-  status === "RUNNING" || status === "STARTING";
-
 function toError(kind: Kind, name: string, failure: Failure, state: string): AppError {
   const what = `network ${name} was not ${DONE[kind]}: ${describeFailure(failure)}; ${state}`;
   return new AppError(failure.error.code, what, { meta: failure.error.meta });
@@ -83,9 +81,7 @@ export class Environments {
   async change(kind: "pause" | "resume", environment: Environment, { actor }: CallContext) {
     const { name } = environment;
     await this.#run(kind, environment, async ({ found, begin }) => {
-      const changed = found.filter((sandbox) =>
-        kind === "pause" ? isRunning(sandbox) : sandbox.status === "PAUSED",
-      );
+      const changed = found.filter((sandbox) => isAffectedBy(kind, sandbox));
       const attempt = await begin({ actor, members: changed.map(toTarget) });
       if (attempt === undefined) return undefined;
       const order = { operation: kind, operation_id: attempt.operation.operation_id };
@@ -117,7 +113,7 @@ export class Environments {
   ): Promise<NetworkRecord[]> {
     const { name } = environment;
     return this.#run("fork", environment, async ({ networks, found, begin }) => {
-      const members = found.filter(isRunning).map(toTarget);
+      const members = found.filter((sandbox) => isAffectedBy("fork", sandbox)).map(toTarget);
       if (members.length === 0 && found.some(({ status }) => status === "PAUSED")) {
         const what = `network ${name} has no running member to copy: resume it first`;
         throw new AppError("wrong_status", what);

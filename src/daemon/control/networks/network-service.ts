@@ -6,6 +6,7 @@ import {
   NETWORKS_BY_PROJECT,
   NETWORKS_BY_MEMBER,
   AppError,
+  assertNetworkUnused,
   type CallContext,
   KeyedLock,
   type NetworkRecord,
@@ -30,7 +31,6 @@ import {
   isNetworkKey,
   networkNotFound,
 } from "./network-members.ts";
-import { assertNetworkUnused } from "./network-use.ts";
 import { listOperations } from "./pending-operations.ts";
 import { assertNoForkLeft } from "./settlement.ts";
 import type { WithinLimit } from "../limits/reservations.ts";

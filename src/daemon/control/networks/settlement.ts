@@ -2,12 +2,17 @@
  * Settles an operation that has not succeeded. A pause, a resume and a fork are undone. A deletion
  * cannot be undone, and is completed.
  */
-import { AppError, errorText, qualifiedName, splitName } from "../../../domain/index.ts";
+import {
+  AppError,
+  assertNetworkUnused,
+  errorText,
+  qualifiedName,
+  splitName,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { identifyForks } from "./fork-records.ts";
 import { type MemberRequests, listFailures, toAppError } from "./member-requests.ts";
 import { type HoldDeps, releaseHold } from "./network-holds.ts";
-import { assertNetworkUnused } from "./network-use.ts";
 import {
   type Failure,
   type Operation,

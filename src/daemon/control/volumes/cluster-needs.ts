@@ -6,7 +6,7 @@
  */
 import {
   AppError,
-  findLosses,
+  assertVolumeUnneeded,
   listNeededVolumes,
   qualifiedName,
   summarizeSandbox,
@@ -102,33 +102,19 @@ export class ClusterNeeds {
     return { needsByKey, silent: silent.sort() };
   }
 
-  withNeeds = (volume: VolumeInfo, survey: NeedsSurvey): VolumeInfo => {
-    const unknown = survey.silent.filter((nodeId) => this.#mayHideContainers(nodeId, volume));
-    return {
-      ...volume,
-      needed_by: this.#select(volume, survey),
-      ...(unknown.length > 0 && { use_unknown_on: unknown }),
-    };
-  };
+  withNeeds = (volume: VolumeInfo, survey: NeedsSurvey): VolumeInfo => ({
+    ...volume,
+    ...this.#describeUse(volume, survey),
+  });
 
   /** @throws AppError volume_in_use; peer_unreachable if the volume's use is unknown */
   async assertUnneeded(volume: Volume, loss: VolumeLoss): Promise<void> {
-    const key = volumeKey(volume);
+    const survey = await this.survey(volumeKey(volume));
     // No deletion is forced on a node that is down.
-    const isOwn = volume.node_id === this.#deps.nodeId;
-    const survey = await this.survey(key);
-    const needs = this.#select(volume, survey);
-    const [lost] = findLosses({ of: "volume", loss, needs });
-    const need = needs.find(({ sandbox_id }) => sandbox_id === lost?.id);
-    if (need !== undefined) {
-      const mayForce = findLosses({ of: "volume", loss: "forced_delete", needs }).length === 0;
-      throw neededError(key, need, loss, mayForce && isOwn);
-    }
-    const node_id = survey.silent.find((nodeId) => this.#mayHideContainers(nodeId, volume));
-    if (node_id === undefined) return;
-    const what = `the volume ${key} may be in use on node ${node_id}, which does not respond`;
-    const advice = "wait for that node, or remove it from the cluster";
-    throw new AppError("peer_unreachable", `${what}: ${advice}`, { meta: { node_id } });
+    const offersForce = volume.node_id === this.#deps.nodeId;
+    assertVolumeUnneeded({ ...volume, ...this.#describeUse(volume, survey) }, loss, {
+      offersForce,
+    });
   }
 
   /** @throws AppError volume_in_use */
@@ -141,6 +127,14 @@ export class ClusterNeeds {
       const meta = { sandbox_id: other.sandbox_id };
       throw new AppError("volume_in_use", `${what}: delete that sandbox first`, { meta });
     }
+  }
+
+  #describeUse(volume: Volume, survey: NeedsSurvey) {
+    const unknown = survey.silent.filter((nodeId) => this.#mayHideContainers(nodeId, volume));
+    return {
+      needed_by: this.#select(volume, survey),
+      ...(unknown.length > 0 && { use_unknown_on: unknown }),
+    };
   }
 
   #mayHideContainers(nodeId: string, { project }: Volume): boolean {
@@ -162,15 +156,4 @@ export class ClusterNeeds {
       .filter((need) => !duplicates.some(({ node_id }) => node_id === need.node_id))
       .sort((a, b) => (a.sandbox_id < b.sandbox_id ? -1 : 1));
   }
-}
-
-function neededError(key: string, need: VolumeNeed, loss: VolumeLoss, mayForce: boolean): AppError {
-  const { sandbox_id, node_id, unreachable } = need;
-  const advice =
-    unreachable === true
-      ? `its node ${node_id} does not respond`
-      : `${loss === "rollback" ? "stop or delete" : "delete"} that first`;
-  const what = `sandbox ${sandbox_id} has the volume ${key}: ${advice}`;
-  const hint = `the stopped sandbox cannot start without the volume; --force (force=true) deletes the volume anyway`;
-  return new AppError("volume_in_use", what, { meta: { sandbox_id, ...(mayForce && { hint }) } });
 }

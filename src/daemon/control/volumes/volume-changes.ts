@@ -1,7 +1,7 @@
 /** Changes this node's volumes: their sizes, their snapshots, and their numbers of copies. */
 import {
   AppError,
-  MAX_VOLUME_SNAPSHOTS,
+  chooseSnapshotName,
   errorText,
   findVolumeSnapshot,
   formatBytes,
@@ -199,19 +199,4 @@ export function createVolumeChanges(
       );
     },
   };
-}
-
-/** @throws AppError volume_already_exists, invalid_request */
-function chooseSnapshotName(volume: StoredVolume, wanted: string | undefined): string {
-  const key = volumeKey(volume);
-  const taken = (volume.snapshots ?? []).map(({ name }) => name);
-  if (wanted !== undefined && taken.includes(wanted)) {
-    throw new AppError("volume_already_exists", `volume ${key} has a snapshot ${wanted}`);
-  }
-  if (taken.length >= MAX_VOLUME_SNAPSHOTS) {
-    const what = `volume ${key} has ${MAX_VOLUME_SNAPSHOTS} snapshots, the maximum: delete one`;
-    throw new AppError("invalid_request", what);
-  }
-  const numbers = taken.map((name) => Number(/^snapshot-(\d{1,9})$/.exec(name)?.[1] ?? 0));
-  return wanted ?? `snapshot-${Math.max(0, ...numbers) + 1}`;
 }

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import {
   AppError,
+  assertVolumeDetached,
   assertVolumeFree,
   qualifiedName,
   standsForHostFolder,
@@ -26,10 +27,7 @@ export const volumeUsers = (sandboxes: Iterable<SandboxInfo>, key: string): Volu
 
 /** @throws AppError volume_in_use, with the advice */
 export function assertUnused(sandboxes: Iterable<SandboxInfo>, key: string, advice: string): void {
-  const [user] = volumeUsers(sandboxes, key);
-  if (user === undefined) return;
-  const what = `sandbox ${user.sandbox_id} has the volume ${key}: ${advice}`;
-  throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
+  assertVolumeDetached(key, volumeUsers(sandboxes, key), advice);
 }
 
 /**

@@ -282,3 +282,28 @@ export interface VolumeSizes {
  */
 export const countVolumeBytes = ({ size_bytes, snapshots = [] }: VolumeSizes): number =>
   snapshots.reduce((sum, { used_bytes }) => sum + used_bytes, size_bytes);
+
+/** @throws AppError volume_already_exists, invalid_request */
+export function chooseSnapshotName(
+  volume: Pick<VolumeInfo, "name" | "project"> & {
+    readonly snapshots?: readonly { readonly name: string }[] | undefined;
+  },
+  wanted?: string,
+): string {
+  const key = qualifiedName(volume.project, volume.name);
+  const taken = (volume.snapshots ?? []).map(({ name }) => name);
+  if (wanted !== undefined && taken.includes(wanted)) {
+    throw new AppError("volume_already_exists", `volume ${key} has a snapshot ${wanted}`);
+  }
+  if (taken.length >= MAX_VOLUME_SNAPSHOTS) {
+    const what = `volume ${key} has ${MAX_VOLUME_SNAPSHOTS} snapshots, the maximum: delete one`;
+    throw new AppError("invalid_request", what);
+  }
+  const numbers = taken.map((name) => Number(/^snapshot-(\d{1,9})$/.exec(name)?.[1] ?? 0));
+  return wanted ?? `snapshot-${Math.max(0, ...numbers) + 1}`;
+}
+
+export function unrecoverableError(key: string, nodeId: string, isNodeUp: boolean): AppError {
+  const why = isNodeUp ? `its node ${nodeId} is up` : "it has no copy on another node";
+  return new AppError("wrong_status", `volume ${key} cannot be recovered: ${why}`);
+}

@@ -1,8 +1,8 @@
 /** Gives a volume with copies another node when its own node does not respond. */
 import {
-  AppError,
   isAppError,
   parseReference,
+  unrecoverableError,
   type RecoverRequest,
   type VolumeInfo,
 } from "../../../../domain/index.ts";
@@ -50,9 +50,7 @@ export class LostVolumes {
     const lost = this.#takeovers.findLost("volume", key);
     if (lost === undefined) {
       const { node_id } = await volumes.find(key);
-      const isUp = this.#deps.outages.isUp(node_id);
-      const why = isUp ? `its node ${node_id} is up` : "it has no copy on another node";
-      throw new AppError("wrong_status", `volume ${key} cannot be recovered: ${why}`);
+      throw unrecoverableError(key, node_id, this.#deps.outages.isUp(node_id));
     }
     const force = request.accept_data_loss === true;
     return volumes.find(`${key}@${await this.#takeovers.takeOver(lost, { force })}`);

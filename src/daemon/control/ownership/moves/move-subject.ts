@@ -2,6 +2,7 @@
 import {
   AppError,
   MAX_SANDBOX_VOLUMES,
+  assertVolumeMovable,
   listNeededKeys,
   ownerRecordId,
   qualifiedName,
@@ -76,10 +77,8 @@ export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: strin
 export function readVolumeSubject({ sandboxes, volumes }: Deps, key: string): MoveSubject {
   const volume = volumes.get(key);
   if (volume === undefined) throw new AppError("volume_not_found", `volume ${key} not found`);
-  const [user] = volumeUsers(sandboxes.listByVolume(key), key);
-  if (user === undefined) return { volumes: [volume] };
-  const what = `sandbox ${user.sandbox_id} has the volume ${key}: move that sandbox instead`;
-  throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });
+  assertVolumeMovable(key, volumeUsers(sandboxes.listByVolume(key), key));
+  return { volumes: [volume] };
 }
 
 /** Describes the subject as the target has it after the move. */

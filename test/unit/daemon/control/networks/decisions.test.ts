@@ -6,7 +6,7 @@ import {
 } from "../../../../../src/daemon/control/networks/member-access.ts";
 import { NetworkIndex } from "../../../../../src/daemon/control/networks/network-index.ts";
 import { planNetworks } from "../../../../../src/daemon/control/networks/network-starts.ts";
-import { assertNetworkUnused } from "../../../../../src/daemon/control/networks/network-use.ts";
+import { assertNetworkUnused } from "../../../../../src/domain/sandbox/network-use.ts";
 import {
   type Caller,
   type NetworkRecord,

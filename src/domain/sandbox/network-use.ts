@@ -1,13 +1,10 @@
-/** Decides which members keep a network from being deleted. */
-import {
-  AppError,
-  type CallContext,
-  type NetworkMember,
-  type NetworkRecord,
-  type SandboxInfo,
-  isMainRunning,
-  mayWorkIn,
-} from "../../../domain/index.ts";
+/** Decides which members an operation on a network changes, and which prevent its deletion. */
+import type { CallContext } from "../access/call-context.ts";
+import { mayWorkIn } from "../access/roles.ts";
+import { AppError } from "../base/errors.ts";
+import type { NetworkMember, NetworkRecord } from "../guest/network/private-network.ts";
+import { isMainRunning } from "./main-state.ts";
+import type { SandboxInfo } from "./sandbox.ts";
 
 const MAX_NAMED = 10;
 
@@ -34,3 +31,10 @@ export function assertNetworkUnused(
   const what = `network ${network.name} still has sandboxes: ${users.join(", ")}`;
   throw new AppError("network_in_use", what);
 }
+
+/** Reports whether the operation works on the member. The other members stay as they are. */
+export const isAffectedBy = (
+  operation: "pause" | "resume" | "fork",
+  { status }: { readonly status: string },
+): boolean =>
+  operation === "resume" ? status === "PAUSED" : status === "RUNNING" || status === "STARTING";
