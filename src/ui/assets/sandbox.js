@@ -41,7 +41,7 @@
 
   /**
    * Keeps a socket to a sandbox open while `isWanted`. A subclass has `begin`, `plan`, `onBytes`,
-   * `onMessage` and `onClose`.
+   * `onMessage`, `onClose` and `onStateChange`.
    */
   class SandboxStream extends HTMLElement {
     static observedAttributes = ["data-state"];
@@ -73,7 +73,7 @@
     attributeChangedCallback(_name, before, state) {
       if (before === state) return;
       this.#wake?.();
-      this.onStateChange?.();
+      this.onStateChange();
     }
 
     say(text) {
@@ -107,7 +107,7 @@
           socket.onopen = () => {
             socket.onerror = null;
             if (!this.isWanted) socket.close(CLOSE_CODE.gone);
-            else if (this.dataset.state !== state) this.onStateChange?.();
+            else if (this.dataset.state !== state) this.onStateChange();
           };
           socket.onmessage = ({ data }) => {
             if (typeof data !== "string") return this.onBytes(new Uint8Array(data));
@@ -324,6 +324,12 @@
     plan() {
       const { cols: columns, rows } = this.#terminal;
       return { terminal: { columns, rows }, shell: this.#shell };
+    }
+
+    /** The shell's output stays open during a pause, but keys would have no effect. */
+    onStateChange() {
+      if (this.#shell !== undefined && !this.dataset.state.startsWith("RUNNING"))
+        this.socket?.close(CLOSE_CODE.mayReturn);
     }
 
     onBytes(bytes) {
