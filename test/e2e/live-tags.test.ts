@@ -85,7 +85,7 @@ it("names the tags in the page's dialog, and gives up only those", async () => {
   const form = await openForm(page, path);
   expect(form.markup).toContain("Also deleted: 1 tag (prod).");
   await promote("later", id);
-  expect((await form.send({}, { origin: daemon.url })).status).toBe(409);
-  await (await openForm(page, path)).send({}, { origin: daemon.url });
+  expect((await form.send({ tags: "prod" }, { origin: daemon.url })).status).toBe(409);
+  await (await openForm(page, path)).send({ tags: "prod\nlater" }, { origin: daemon.url });
   expect(await listTags()).toEqual([]);
 });

@@ -328,8 +328,8 @@ describe("a project", () => {
     // The last word of a rename is the new name.
     const bareName = new RegExp(`^(?!.* rename ).* ${MARK}-(?!project)`);
     expect(commands.filter((command) => bareName.test(command))).toEqual([]);
-    const move = await operator.send("GET", `/ui/promote?tag=${PROJECT}/${ids.tag}&template=web`);
-    expect(move.text).toContain(`templatecenter tag promote ${PROJECT}/${ids.tag} tpl-`);
+    const move = await operator.send("GET", `/ui/tags/${PROJECT}%2F${ids.tag}/move`);
+    expect(move.text).toContain(`templatecenter tag promote ${PROJECT}/${ids.tag} TEMPLATE`);
     const words = ["--data-dir", daemon.dataDir, "sandbox", "delete", MARK];
     const offered = await runCli(await buildExecutable(), ["__complete", ...words]);
     expect(offered.stdout).toMatch(new RegExp(`^${PROJECT}/${MARK}-box\\t.*\\n$`));

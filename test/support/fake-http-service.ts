@@ -567,7 +567,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         const after = Number(/\d+$/.exec(options.after ?? "")?.[0] ?? 0);
         const items = (service.logs.get(job(id).job_id) ?? [])
           .filter((line) => line.sequence > after)
-          .slice(0, options.limit ?? 1_000);
+          .slice(...(options.last === undefined ? [0, options.limit ?? 1_000] : [-options.last]));
         return {
           items,
           read_to: `node-a=${items.at(-1)?.sequence ?? after}`,

@@ -40,10 +40,10 @@ test("a project's limits are changed and lifted, and the project is deleted", as
 test("a template is shared, kept from projects again, and gets a default of sleep", async () => {
   await page.goto(`${daemon.url}/ui/templates/api`);
   await confirmAction(page, "Share", "Share");
-  await page.getByText("All projects may now run").waitFor();
+  await page.getByText("The template was shared.").waitFor();
   expect(await daemon.get("/v1/templates/api")).toMatchObject({ shared: true });
   await confirmAction(page, "Stop sharing", "Stop sharing");
-  await page.getByText("no longer shared").waitFor();
+  await page.getByText("The sharing was ended.").waitFor();
   await followLink(page, "Change");
   await fillForm(page, { "Sleep after": "5m" });
   await pressButton(page, "Save");
@@ -92,10 +92,10 @@ test("selected templates are deleted, and those that stay are named with the rea
   await page.getByText("2 selected").waitFor();
   await daemon.request("PUT", "/v1/templates/api/protection", { protected: true });
   await pressButton(page, "Delete selected");
-  await pressButton(page, "Delete 2 templates");
-  await page.getByText("Done for 1. It failed for 1 template").waitFor();
+  await pressButton(page, "Delete 2 selected rows");
+  await page.getByText("Done for 1. It failed for 1").waitFor();
   site.problems.length = 0;
-  expect(await text("#confirm form li")).toMatch(/^api \(tpl-[^]*protected/);
+  expect(await text("#confirm li:has(.err)")).toMatch(/^api[^]*protected/);
   await expect
     .poll(async () => (await daemon.request("GET", "/v1/templates/later")).status)
     .toBe(404);

@@ -16,7 +16,7 @@ test("a dialog explains why a replica is not ready, and offers to redo it", asyn
   const dialog = page.getByRole("dialog");
   await dialog.getByText("The node is drained.").waitFor();
   await dialog.getByRole("link", { name: "Redo on node-b" }).click();
-  await page.getByText("1 node makes its replica again: node-b.").waitFor();
+  await page.getByText("The replica is made again on 1 node: node-b.").waitFor();
   expect(names()).toEqual([]);
   expect(ui.problems).toEqual([]);
 });
@@ -56,9 +56,9 @@ test("without script, a visitor can take, find, roll back to and delete snapshot
 
 test("an invalid form comes back with its text and its problems, but no password", async () => {
   const page = await open("/ui/templates/new");
-  await page.getByLabel("Image").fill("busybox:1");
+  await page.getByLabel("Image", { exact: true }).fill("busybox:1");
   await page.getByLabel("Name").fill("Not Good");
-  await page.getByText("Registry credentials and guest options").click();
+  await page.getByText("Registry login").click();
   await page.getByLabel("Registry password").fill("hunter2");
   await page.getByRole("button", { name: "Create template" }).click();
   await page.getByRole("alert").waitFor();

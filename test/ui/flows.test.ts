@@ -26,14 +26,14 @@ test("deleting opens a dialog that says what will happen, and Escape changes not
   await link.focus();
   await page.keyboard.press("Enter");
   const dialog = page.getByRole("dialog");
-  await dialog.getByText(/2 nodes .* remove the replica/).waitFor();
+  await dialog.getByText(/is deleted on all nodes/).waitFor();
   await page.keyboard.press("Escape");
   await dialog.waitFor({ state: "hidden" });
   expect(names()).toEqual([]);
   expect(await page.evaluate("document.activeElement.textContent")).toBe("Delete");
   await page.keyboard.press("Enter");
   await dialog.getByRole("button", { name: "Delete template" }).click();
-  await page.getByText("The template is being deleted.").waitFor();
+  await page.getByText("The template was deleted.").waitFor();
   expect(names()).toEqual(["deleteTemplate"]);
   expect(ui.problems).toEqual([]);
 });
@@ -42,7 +42,7 @@ test("without script, a visitor can cancel jobs, run sandboxes and create templa
   const page = await open(`/ui/jobs/${BUILDING_JOB}`, { javaScriptEnabled: false });
   await page.getByRole("link", { name: "Cancel job" }).click();
   await page.getByRole("button", { name: "Cancel job" }).click();
-  await page.getByText("The job is being cancelled.").waitFor();
+  await page.getByText("The cancellation was requested.").waitFor();
 
   await page.goto(`${ui.site.url}/ui/templates/${tplId("a")}`);
   await page.getByRole("link", { name: "Run sandbox" }).click();
@@ -53,9 +53,9 @@ test("without script, a visitor can cancel jobs, run sandboxes and create templa
   await page.getByText("The sandbox was deleted.").waitFor();
 
   await page.goto(`${ui.site.url}/ui/templates/new`);
-  await page.getByLabel("Image").fill("docker.io/library/busybox:1.36");
+  await page.getByLabel("Image", { exact: true }).fill("docker.io/library/busybox:1.36");
   await page.getByRole("button", { name: "Create template" }).click();
-  await page.getByText("Accepted. This page shows the progress of the build").waitFor();
+  await page.getByText("The template was submitted.").waitFor();
   expect(names()).toEqual(["cancelJob", "runSandbox", "deleteSandbox", "createFromImage"]);
 });
 

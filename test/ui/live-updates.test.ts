@@ -108,19 +108,21 @@ test("download progress updates live, and disappears when all nodes are done", a
   expect(ui.problems).toEqual([]);
 });
 
-test("an upgrade is previewed in place, and stale templates appear live", async () => {
+test("the preview of an upgrade outlasts an update, and stopped resnapshots go on", async () => {
   const page = await open("/ui/compat");
   await live(page);
   const field = page.getByLabel("Guest image");
   await field.fill("2.0.0");
   await field.press("Enter");
   await page.getByText("3 could start nowhere until they are made again.").waitFor();
-  expect(page.url()).toBe(`${ui.site.url}/ui/compat`);
+  await live(page);
   await update(page);
   expect(await field.inputValue()).toBe("2.0.0");
+  await page.getByText("3 could start nowhere until they are made again.").waitFor();
+  await page.goBack();
   await page.locator("#resnapshot").getByRole("link", { name: "Go on" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Go on" }).click();
-  await page.getByText("Continued. The failed replica is tried last.").waitFor();
+  await page.getByText("The replacement of stale replicas was resumed.").waitFor();
   expect(names()).toEqual(["resumeResnapshot"]);
   expect(ui.problems).toEqual([]);
 });

@@ -51,10 +51,10 @@ test("a template requested on the page becomes READY without a reload", async ()
   await page.locator('[name="display_name"]').fill("from-the-page");
   await page.locator('[name="writable_layer_size"]').fill("1Gi");
   for (const [name, value] of [
-    ["mem", "128Mi"],
+    ["container_overrides.resources.mem", "128Mi"],
     ["exposed_ports", "8080"],
-    ["probe_port", "8080"],
-    ["probe_path", "/health"],
+    ["container_overrides.probe.port", "8080"],
+    ["container_overrides.probe.path", "/health"],
   ] as const) {
     const field = page.locator(`[name="${name}"]`);
     await field.fill(value);
@@ -83,7 +83,7 @@ test("the page shows the template's compat, scans it again, and previews an upgr
   expect(await cell.innerText()).toBe("OK");
   await page.getByRole("link", { name: "Scan all nodes" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Scan all nodes" }).click();
-  await page.getByText("The nodes have checked their replicas again.").waitFor();
+  await page.getByText("The nodes were scanned.").waitFor();
   expect(await cell.innerText()).toBe("OK");
   await page.getByLabel("Guest image").fill("9.0");
   await page.getByRole("button", { name: "Preview" }).click();
@@ -94,19 +94,18 @@ test("the page redoes only the template's memory, after saying on which nodes", 
   await page.goto(`${daemon.url}/ui/templates/from-the-page`);
   await page.getByRole("link", { name: "Redo", exact: true }).click();
   await page.getByLabel(/Memory only/).check();
-  await page.getByRole("button", { name: "Go on" }).click();
-  await page.getByText(/^1 node makes its replica again: /).waitFor();
+  await page.getByText(/^The replica is made again on 1 node: /).waitFor();
   await page.getByText(/root filesystem stays unchanged/).waitFor();
   await page.getByRole("button", { name: "Redo" }).click();
   await page.waitForURL(/\/ui\/jobs\//);
-  const done = page.locator("main").getByText(/^Finished in .*\. Ready on 1 of 1 node/);
+  const done = page.locator("main").getByText(/^Finished in .*\. It made replicas on 1 of 1 node/);
   await done.waitFor();
 });
 
 test("the page sets labels, tags and protection, and finds the template by its label", async () => {
   await page.goto(`${daemon.url}/ui/templates/from-the-page`);
   await page.getByRole("link", { name: "Edit labels" }).click();
-  await page.getByLabel(/^Labels, one on a line/).fill("team=web\nstage=production");
+  await page.getByLabel("Labels", { exact: true }).fill("team=web\nstage=production");
   await page.getByRole("button", { name: "Save labels" }).click();
   await page.getByText("The labels were saved.").waitFor();
   await page.goto(`${daemon.url}/ui/templates?label=stage%3Dproduction`);
@@ -114,23 +113,21 @@ test("the page sets labels, tags and protection, and finds the template by its l
   await page.goto(`${daemon.url}/ui/templates?label=stage%3Dtest`);
   await page.getByText("Nothing matches").waitFor();
 
-  await page.goto(`${daemon.url}/ui/promote?tag=production&template=from-the-page`);
-  await page.getByRole("button", { name: "Make tag" }).click();
-  await page.getByText("The tag was moved.").waitFor();
+  await page.goto(`${daemon.url}/ui/promote?template=from-the-page`);
+  await page.getByLabel("Tag", { exact: true }).fill("production");
+  await page.getByRole("button", { name: "Promote" }).click();
+  await page.getByText("The tag was pointed at the template.").waitFor();
   const { body } = await daemon.request("GET", "/v1/templates/production");
   expect(body["display_name"]).toBe("from-the-page");
 
   await page.goto(`${daemon.url}/ui/templates/from-the-page`);
   await page.getByRole("link", { name: "Protect", exact: true }).click();
   await page.getByRole("button", { name: "Protect", exact: true }).click();
-  await page.getByText("The protection is on.").waitFor();
-  await page.getByRole("link", { name: "Delete", exact: true }).click();
-  const dialog = page.getByRole("dialog");
-  await dialog.getByText("It is protected from deletion, including retention.").waitFor();
-  expect(await dialog.getByRole("button").filter({ hasText: "Delete" }).count()).toBe(0);
-  await dialog.getByRole("link", { name: "Unprotect" }).click();
+  await page.getByText("The protection was turned on.").waitFor();
+  expect(await page.getByRole("link", { name: "Delete", exact: true }).count()).toBe(0);
+  await page.getByRole("link", { name: "Unprotect" }).click();
   await page.getByRole("button", { name: "Unprotect" }).click();
-  await page.getByText("The protection is off.", { exact: true }).waitFor();
+  await page.getByText("The protection was ended.", { exact: true }).waitFor();
 });
 
 test("a template can be exported and imported again, but not as a damaged bundle", async () => {
@@ -153,18 +150,18 @@ test("a template can be exported and imported again, but not as a damaged bundle
     await page.goto(`${daemon.url}/ui/import`);
     await page.getByLabel("Name").fill("came-back");
     await page.getByLabel("Under a new id").check();
-    await page.getByLabel("Bundle").setInputFiles(path);
+    await page.getByLabel("File").setInputFiles(path);
     await page.getByRole("button", { name: "Import" }).click();
   };
   await send(damaged);
-  await page.getByText("The file is damaged, or not a bundle.").waitFor();
+  await page.getByText("The file is damaged or not a bundle.").waitFor();
   expect(await page.getByLabel("Name").inputValue()).toBe("came-back");
   // The browser reports every failed request as a problem.
   expect(problems.splice(0).join()).toMatch(/^Failed to load resource: .* 422/);
 
   await send(file);
   await page.waitForURL(/\/ui\/jobs\//);
-  const done = page.locator("main").getByText(/^Finished in .*\. Ready on 1 of 1 node/);
+  const done = page.locator("main").getByText(/^Finished in .*\. It made replicas on 1 of 1 node/);
   await done.waitFor();
   const { body } = await daemon.request("GET", "/v1/templates/came-back");
   expect(body).toMatchObject({ status: "READY", labels: { team: "web" } });

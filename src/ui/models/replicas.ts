@@ -45,7 +45,7 @@ export function templateSentence(
   return [
     state,
     stale && `Stale on ${stale}, where the saved memory cannot run any more.`,
-    away && `Out of service on ${away}, because of the node's state.`,
+    away && `Not available on unhealthy nodes: ${away}.`,
     retentionText(template),
   ]
     .filter(Boolean)

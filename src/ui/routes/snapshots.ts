@@ -69,7 +69,6 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
       jsonUrl,
       command: commandLines.snapshot(id),
       body: snapshotPage({
-        visitor: c.get("visitor"),
         snapshot,
         lineage: findLineage(services, id),
         names: createNames(services),

@@ -2,12 +2,10 @@
 import { describe, expect, test } from "vitest";
 import {
   MEANINGS,
-  adoptPlan,
   cellReason,
   compatSentence,
   previewNotes,
   previewSentence,
-  resnapshotPlan,
   resnapshotSentence,
 } from "../../../src/ui/models/compat.ts";
 import { heatMap } from "../../../src/ui/fragments/heat-map.ts";
@@ -19,7 +17,6 @@ const IDS = ["web", "fine", "legacy", "partial", "box"];
 const compat = compatReads(IDS);
 const row = (id: string) => compat.matrix({ template_id: id }).templates[0];
 const findCell = (id: string, node: string) => row(id)!.nodes.find((one) => one.node_id === node)!;
-const NOBODY: ReadonlySet<string> = new Set();
 const HTML = { headers: { accept: "text/html" } };
 
 describe("the texts", () => {
@@ -70,21 +67,14 @@ describe("the texts", () => {
   });
 });
 
-describe("the plans", () => {
-  test("adopt versions for unknown replicas on healthy nodes", () => {
-    expect(adoptPlan(row("legacy"))).toMatchObject({ nodes: ["node-b", "node-c"] });
-    expect(adoptPlan(row("legacy")).effects).toContain("Stale replicas stay stale: 1 replica.");
-    expect(adoptPlan(row("web")).blocked).toBeDefined();
-  });
-
-  test("redo stale replicas on nodes that accept work, but not a sandbox's memory", () => {
-    expect(resnapshotPlan(row("web"), NOBODY)).toMatchObject({ nodes: ["node-b"] });
-    expect(resnapshotPlan(row("web"), new Set(["node-b"])).blocked).toBeDefined();
-    expect(resnapshotPlan(row("fine"), NOBODY).blocked).toBeDefined();
-    expect(resnapshotPlan(row("box"), NOBODY).blocked).toContain("memory of one sandbox");
-    const committed = { ...row("web")!, origin_sandbox_id: "sb-1" };
-    expect(resnapshotPlan(committed, NOBODY).effects.join()).toContain("start again");
-  });
+test("a template's page offers to adopt unknown replicas, and to redo stale replicas", async () => {
+  const { app } = createUiApp();
+  const read = async (digit: string) => (await app.request(`/ui/compat/${tplId(digit)}`)).text();
+  const [stale, fine, unknown] = [await read("a"), await read("b"), await read("c")];
+  expect(stale).toContain(`/ui/templates/${tplId("a")}/redo?nodes=node-b&amp;stale=on`);
+  expect(stale).not.toContain("/adopt");
+  expect(fine).not.toContain("/redo");
+  expect(unknown).toContain(`/ui/compat/${tplId("c")}/adopt`);
 });
 
 describe("the matrix", () => {
@@ -102,7 +92,7 @@ describe("the matrix", () => {
     expect(cells.length).toBeGreaterThan(20);
     const expected = ["OK", "Stale", "Unknown", "Missing", "not wanted here"];
     expect(cells.filter((text) => !expected.includes(text))).toEqual([]);
-    expect((await markup("/ui/compat?status=MISSING")).match(/<tr>/g)).toHaveLength(2);
+    expect((await markup("/ui/compat?status=MISSING")).match(/<tr id=/g)).toHaveLength(1);
   });
 
   test("uses letters with accessible names for many nodes, and stays small", async () => {
@@ -148,26 +138,20 @@ describe("the forms", () => {
     return { answer: response, calls, to: response.headers.get("location") };
   }
 
-  test("scan, adopt, redo and resume, each after its confirmation", async () => {
+  test("scan, adopt and resume, each after its confirmation", async () => {
     const scan = await send("/ui/compat/rescan");
     expect(scan.calls).toEqual([["rescanCompat", { node_ids: [], all_nodes: true }]]);
-    expect(scan.to).toBe("/ui/compat?notice=compat-scanned");
+    expect(scan.to).toBe("/ui/compat");
     const legacy = tplId("c");
     const adopted = await send(`/ui/compat/${legacy}/adopt`);
     expect(adopted.calls).toEqual([["adoptCompatBaseline", legacy]]);
-    expect(adopted.to).toBe(`/ui/compat/${legacy}?notice=baseline-adopted`);
-    const web = tplId("a");
-    const redo = await send(`/ui/compat/${web}/resnapshot`);
-    expect(redo.calls).toMatchObject([
-      ["redoTemplate", { redo_mode: "NODES", distribution_scope: ["node-b"], memory_only: true }],
-    ]);
-    expect(redo.to).toMatch(/^\/ui\/jobs\/.*notice=resnapshot-begun$/);
+    expect(adopted.to).toBe(`/ui/compat/${legacy}`);
     const resumed = await send("/ui/compat/resnapshot/resume");
     expect(resumed.calls).toEqual([["resumeResnapshot", undefined]]);
-    expect(resumed.to).toBe("/ui/compat?notice=resnapshot-resumed");
+    expect(resumed.to).toBe("/ui/compat");
   });
 
-  test.each(["rescan", "resnapshot/resume", `${tplId("c")}/adopt`, `${tplId("a")}/resnapshot`])(
+  test.each(["rescan", "resnapshot/resume", `${tplId("c")}/adopt`])(
     "%s is refused without the session's token",
     async (path) => {
       const { answer: response, calls } = await send(`/ui/compat/${path}`, {
@@ -181,10 +165,10 @@ describe("the forms", () => {
   test("an invalid preview request is shown with its problems", async () => {
     const { app } = createUiApp();
     const wrong = await app.request("/ui/compat/preview?extra=qemu", HTML);
-    expect(wrong.status).toBe(422);
+    expect(wrong.status).toBe(400);
     expect(await wrong.text()).toContain("must be NAME=VERSION");
     const none = await app.request("/ui/compat/preview", HTML);
-    expect(none.status).toBe(422);
+    expect(none.status).toBe(400);
     expect(await none.text()).toContain("name at least one version");
   });
 });

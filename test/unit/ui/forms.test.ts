@@ -135,7 +135,7 @@ test("selected sandboxes move to the chosen node, also if one of them is gone", 
 
 test("a new template can be on demand", async () => {
   const fields = { source_image_ref: "debian:12", writable_layer_size: "1Gi" };
-  const { requests } = await send("/ui/templates", { ...fields, on_demand: "on", copies: "3" });
+  const { requests } = await send("/ui/templates/new", { ...fields, on_demand: "on", copies: "3" });
   expect(requests).toMatchObject([{ on_demand: true, copies: 3 }]);
 });
 

@@ -5,8 +5,7 @@ import { attentionList, tiles } from "../../../src/ui/fragments/overview-parts.t
 import { jobProgress, progressBar } from "../../../src/ui/fragments/job-progress.ts";
 import { jobRow } from "../../../src/ui/fragments/job-row.ts";
 import { templateRow } from "../../../src/ui/fragments/template-row.ts";
-import { exportPlan, exportedTemplate } from "../../../src/ui/models/bundles.ts";
-import { deletePlan, jobSentence } from "../../../src/ui/models/templates.ts";
+import { jobSentence } from "../../../src/ui/models/jobs.ts";
 import { aJob, aNode, aTemplate } from "../../support/fake-http-service.ts";
 
 const AT = "2026-01-02T03:04:05.000Z";
@@ -83,17 +82,13 @@ test("a template's size is that of its files, never the free space of its sandbo
   const sizes = { artifact_size_bytes: 10.2 * 2 ** 30, artifact_data_bytes: 4 * 2 ** 20 };
   const elsewhere = aTemplate(sizes);
   const here = { ...elsewhere, artifact_disk_bytes: 5 * 2 ** 20 };
-  expect(await markup(templateRow(here, undefined, 0))).toMatch(/4 MiB[\s\S]*5 MiB on disk/);
-  const row = await markup(templateRow(elsewhere, undefined, 0));
+  expect(await markup(templateRow(here, undefined, new Set(), 0))).toMatch(
+    /4 MiB[\s\S]*5 MiB on disk/,
+  );
+  const row = await markup(templateRow(elsewhere, undefined, new Set(), 0));
   expect(row).not.toContain("on disk");
-  for (const text of [
-    row,
-    deletePlan(elsewhere, []).effects.join(),
-    exportPlan(exportedTemplate(elsewhere, undefined), "node-a").effects.join(),
-  ]) {
-    expect(text).toContain("4 MiB");
-    expect(text).not.toContain("GiB");
-  }
+  expect(row).toContain("4 MiB");
+  expect(row).not.toContain("GiB");
 });
 
 test("the overview counts ended jobs in plain words", async () => {

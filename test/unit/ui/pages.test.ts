@@ -19,8 +19,6 @@ const PATHS = [
   `/ui/templates/${tplId("c")}/delete`,
   `/ui/templates/${tplId("a")}/run`,
   `/ui/templates/${tplId("c")}/redo`,
-  `/ui/templates/${tplId("c")}/redo/confirm?redo_mode=ALL`,
-  `/ui/templates/${tplId("a")}/redo/confirm?redo_mode=FAILED_ONLY`,
   `/ui/templates/${tplId("c")}/why`,
   `/ui/templates/${tplId("c")}/why?node=node-b`,
   ...["rename", "labels", "protect", "unprotect"].map(
@@ -34,13 +32,10 @@ const PATHS = [
   ...["rollback", "delete"].map((verb) => `/ui/tags/stable/${verb}`),
   "/ui/tags/debian-web/rollback",
   "/ui/promote",
-  "/ui/promote?tag=Wrong&template=none",
-  ...["stable", "debian-web", "new-one"].map(
-    (tag) => `/ui/promote?tag=${tag}&template=${tplId("a")}`,
-  ),
-  `/ui/promote?tag=stable&template=${tplId("f")}`,
+  "/ui/tags/stable/move",
+  ...["a", "f"].map((digit) => `/ui/promote?template=${tplId(digit)}`),
+  `/ui/templates/${tplId("f")}/retry`,
   ...["a", "c", "f"].map((digit) => `/ui/templates/${tplId(digit)}/export`),
-  `/ui/snapshots/${SNAP}/export`,
   "/ui/import",
   ...["networks", "new-network", "networks/shop/fork"].map((path) => `/ui/${path}`),
   ...[
@@ -78,8 +73,7 @@ const PATHS = [
   "/ui/cluster/members/none/remove",
   "/ui/compat",
   ...["a", "b", "c", "d", "f"].map((digit) => `/ui/compat/${tplId(digit)}`),
-  ...["adopt", "resnapshot"].map((verb) => `/ui/compat/${tplId("c")}/${verb}`),
-  `/ui/compat/${tplId("f")}/resnapshot`,
+  `/ui/compat/${tplId("c")}/adopt`,
   "/ui/compat/rescan",
   "/ui/compat/resnapshot/resume",
   "/ui/compat/preview?guest_image=2.0.0",
@@ -198,6 +192,16 @@ describe("responses", () => {
     expect(list.length).toBeLessThanOrEqual(120 * 1024);
     expect(list).toContain("Next page");
   });
+  test("show the end of a long log, and say that it has older lines", async () => {
+    const { app, service } = createUiApp();
+    const read = async (query = "") => (await app.request(`/ui/jobs/${READY_JOB}${query}`)).text();
+    for (let line = 1; line <= 500; line++) service.addLog(READY_JOB, `line ${line}.`);
+    expect(await read()).not.toContain("Show older lines");
+    service.addLog(READY_JOB, "line 501.");
+    expect(await read()).toMatch(/the last 500 lines[^]*Show older lines[^]*line 2\.[^]*line 501/);
+    expect(await read()).not.toContain("line 1.");
+    expect(await read("?log=all")).toContain("line 1.");
+  });
   test("redirect to the API when JSON is requested", async () => {
     const { app } = createUiApp();
     const response = await app.request(`/ui/jobs/${READY_JOB}`, {
@@ -250,7 +254,7 @@ describe("forms", () => {
     const { send, service } = await post({});
     const [first, second] = [await send(), await send()];
     expect([first.status, second.status]).toEqual([303, 303]);
-    expect(second.headers.get("location")).toBe(`/ui/jobs/${BUILDING_JOB}?notice=job-cancelled`);
+    expect(second.headers.get("location")).toBe(`/ui/jobs/${BUILDING_JOB}`);
     expect(service.calls.map((call) => call.name)).toEqual(["cancelJob"]);
   });
   test("collect garbage only when the form is sent, and only with its token", async () => {

@@ -1,18 +1,8 @@
 /** Tests tags, labels and protection on the page: texts, requests and errors. */
 import { describe, expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
-import { commandLines } from "../../../src/ui/models/command-lines.ts";
-import {
-  actorText,
-  labelChanges,
-  labelLines,
-  movedText,
-  parseLabels,
-  promotePlan,
-} from "../../../src/ui/models/tags.ts";
-import { aTemplate } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
-import { createUiApp, SPREADING_JOB, tplId } from "../../support/ui-site.ts";
+import { createUiApp, tplId } from "../../support/ui-site.ts";
 
 const HTML = { headers: { accept: "text/html" } };
 const [web, notebooks] = [tplId("a"), tplId("c")];
@@ -21,86 +11,16 @@ async function markup(path: string): Promise<string> {
   return (await createUiApp().app.request(path, HTML)).text();
 }
 
-describe("the texts", () => {
-  const tag = (history: { template_id: string; rollback?: boolean; actor: string }[]) => ({
-    name: "prod",
-    template_id: history.at(-1)?.template_id ?? "",
-    history: history.map((one, index) => ({
-      ...one,
-      change_id: String(index),
-      at: "2026-01-02T03:04:05.000Z",
-      asked_at: "2026-01-02T03:04:05.000Z",
-    })),
-    created_at: "",
-    updated_at: "",
-  });
-  const now = Date.parse("2026-01-02T03:04:17.000Z");
+describe("moving a tag", () => {
+  const path = "/ui/tags/stable/move";
 
-  test("a refused move names who moved the tag, where to and when", () => {
-    const find = () => aTemplate({ template_id: "tpl-2", display_name: "web" });
-    expect(movedText("prod", tag([{ template_id: "tpl-2", actor: "token:ci" }]), find, now)).toBe(
-      "Refused: the bearer of token ci moved it to web (tpl-2) 12 s ago. Nothing was changed.",
-    );
-    const back = tag([{ template_id: "tpl-2", actor: "page:abc", rollback: true }]);
-    expect(movedText("prod", back, () => undefined, now)).toMatch(
-      /^Refused: visitor abc of the page rolled it back to tpl-2, which was deleted 12 s ago/,
-    );
-    expect(movedText("prod", undefined, find, now)).toContain("was deleted meanwhile");
-    expect([actorText("job:0123456789"), actorText("socket"), actorText("")]).toEqual([
-      "job 01234567",
-      "the command line on a node",
-      "somebody",
-    ]);
-  });
-
-  test("a tag can move only to a template that is ready, and not to its own", () => {
-    const find = () => undefined;
-    const plan = (status: string, at?: string) =>
-      promotePlan(
-        "prod",
-        at === undefined ? undefined : tag([{ template_id: at, actor: "" }]),
-        aTemplate({ template_id: "tpl-1", status }),
-        find,
-      );
-    expect(plan("FAILED").blocked).toContain("is failed");
-    expect(plan("READY", "tpl-1").blocked).toBe("Tag prod already points to it.");
-    expect(plan("READY", "tpl-0").blocked).toBeUndefined();
-    expect(plan("READY").effects[0]).toContain("Tag prod does not exist yet");
-    expect(commandLines.promote("prod", "tpl-1", null)).toMatch(/--new$/);
-    expect(commandLines.promote("prod", "tpl-1", "tpl-0")).toMatch(/--from tpl-0$/);
-  });
-
-  test("labels are lines, and only changed ones are sent", () => {
-    expect(parseLabels("a=1\r\n\n b = x=y \nc=")).toEqual({ labels: { a: "1", b: "x=y", c: "" } });
-    expect(parseLabels("a")).toHaveProperty(
-      "problem",
-      expect.stringContaining("“a” is not a label"),
-    );
-    expect(parseLabels("=1")).toHaveProperty("problem", expect.stringContaining("is not a label"));
-    expect(parseLabels("a=1\na=2")).toEqual({ problem: "a occurs twice." });
-    expect(parseLabels(`${"k".repeat(300)}=1`)).toHaveProperty(
-      "problem",
-      expect.stringContaining("longer than 256"),
-    );
-    expect(parseLabels("__proto__=1")).toEqual({ labels: { ["__proto__"]: "1" } });
-    expect(labelLines({ a: "1", b: "" })).toBe("a=1\nb=");
-    expect(labelChanges({ a: "1", b: "2", c: "3" }, { a: "1", b: "5", d: "6" })).toEqual({
-      b: "5",
-      c: null,
-      d: "6",
-    });
-  });
-});
-
-describe("promote", () => {
-  const path = `/ui/promote?tag=stable&template=${notebooks}`;
-
-  test("moves the tag if it is still where the visitor saw it", async () => {
+  test("expects the template that the visitor has seen", async () => {
     const { app, service } = createUiApp();
     const form = await openForm(app, path);
     expect(form.markup).toContain(`Tag stable points to debian-web (${web}).`);
-    const response = await form.send();
-    expect(response.headers.get("location")).toBe("/ui/tags/stable?notice=tag-moved");
+    expect(form.markup).toContain(`tag promote stable TEMPLATE --from ${web}`);
+    const response = await form.send({ template_id: notebooks });
+    expect(response.headers.get("location")).toBe("/ui/tags/stable");
     expect(service.calls.map(({ argument }) => argument)).toEqual([
       { name: "stable", template_id: notebooks, expected_template_id: web },
     ]);
@@ -109,37 +29,21 @@ describe("promote", () => {
   test("changes nothing when another user has moved the tag, and says where to", async () => {
     const { app, service } = createUiApp();
     const form = await openForm(app, path);
-    await service.services.tags.promote(
-      "stable",
-      { template_id: tplId("d") },
-      { requestId: "r", actor: "me" },
-    );
-    const response = await form.send();
+    const context = { requestId: "r", actor: "me" };
+    await service.services.tags.promote("stable", { template_id: tplId("d") }, context);
+    const response = await form.send({ template_id: notebooks });
     expect(response.status).toBe(409);
-    const text = await response.text();
-    expect(text).toMatch(/Refused: me moved it to spreading \(tpl-d+\) .* ago/);
-    expect(text).toContain(`/ui/promote?tag=stable&amp;template=${notebooks}`);
+    expect(await response.text()).toMatch(/Tag stable points to spreading[^]*Start again/);
     expect(service.tags.get("stable")?.template_id).toBe(tplId("d"));
   });
 
-  test("creates a tag if nobody else has created it meanwhile", async () => {
+  test("Promote creates a tag, but not for a failed template", async () => {
     const { app, service } = createUiApp();
-    const form = await openForm(app, `/ui/promote?tag=fresh&template=${web}`);
-    expect((await form.send()).headers.get("location")).toContain("/ui/tags/fresh");
-    expect(service.calls[0]?.argument).toMatchObject({ expected_template_id: null });
-  });
-
-  test("names the problems of the choice", async () => {
-    const { app } = createUiApp();
-    const response = await app.request(`/ui/promote?tag=Prod&template=${web}`, HTML);
-    expect(response.status).toBe(422);
-    expect(await response.text()).toContain("must be lower-case letters");
-    expect(await markup("/ui/promote?tag=prod&template=nothing")).toContain(
-      "There is no template nothing.",
-    );
-    expect(await markup(`/ui/promote?tag=prod&template=${tplId("f")}`)).not.toContain(
-      'method="post"',
-    );
+    const form = await openForm(app, `/ui/promote?template=${web}`);
+    const response = await form.send({ name: "fresh", template_id: web });
+    expect(response.headers.get("location")).toBe("/ui/tags/fresh");
+    expect(service.tags.get("fresh")?.template_id).toBe(web);
+    expect(await markup(`/ui/promote?template=${tplId("f")}`)).toContain("cannot point to it");
   });
 });
 
@@ -152,26 +56,27 @@ describe("a tag", () => {
     const form = await openForm(app, "/ui/tags/stable/rollback");
     const again = await openForm(app, "/ui/tags/stable/rollback");
     const response = await form.send();
-    expect(response.headers.get("location")).toBe("/ui/tags/stable?notice=tag-rolled-back");
+    expect(response.headers.get("location")).toBe("/ui/tags/stable");
     expect(service.tags.get("stable")?.template_id).toBe(notebooks);
     const late = await again.send();
     expect(late.status).toBe(409);
-    expect(await late.text()).toContain("Refused: me rolled it back to");
+    expect(await late.text()).toContain("The tag has moved.");
     expect(service.tags.get("stable")?.template_id).toBe(notebooks);
   });
 
   test("that never moved says so and cannot be rolled back", async () => {
     const page = await markup("/ui/tags/debian-web");
     expect(page).not.toContain("/ui/tags/debian-web/rollback");
-    expect(page).toContain("it has no previous template");
-    expect(await markup("/ui/tags/debian-web/rollback")).toContain("has no previous template.");
+    expect(await markup("/ui/tags/debian-web/rollback")).toContain(
+      "has never pointed to another template",
+    );
   });
 
   test("is deleted after a confirmation that mentions when it is a template's name", async () => {
     const { app, service } = createUiApp();
     const form = await openForm(app, "/ui/tags/debian-web/delete");
     expect(form.markup).toContain("This is also the name of its template");
-    expect((await form.send()).headers.get("location")).toBe("/ui/tags?notice=tag-deleted");
+    expect((await form.send()).headers.get("location")).toBe("/ui/tags");
     expect(service.tags.has("debian-web")).toBe(false);
   });
 });
@@ -182,13 +87,13 @@ describe("the settings of a template", () => {
     const form = await openForm(app, `/ui/templates/${web}/rename`);
     expect(form.markup).toContain('value="debian-web"');
     service.failWith = new AppError("name_taken", "other is the name of tpl-9");
-    const refused = await form.send({ display_name: "other" });
-    expect(refused.status).toBe(422);
+    const refused = await form.send({ alias: "other" });
+    expect(refused.status).toBe(409);
     const text = await refused.text();
-    expect(text).toContain("Other is the name of tpl-9.");
+    expect(text).toContain("other is the name of tpl-9");
     expect(text).toContain('value="other"');
-    const saved = await form.send({ display_name: " other " });
-    expect(saved.headers.get("location")).toBe(`/ui/templates/${web}?notice=template-renamed`);
+    const saved = await form.send({ alias: " other " });
+    expect(saved.headers.get("location")).toBe(`/ui/templates/${web}`);
     expect(service.calls.at(-1)?.argument).toEqual({ id: web, name: "other" });
   });
 
@@ -197,8 +102,8 @@ describe("the settings of a template", () => {
     const form = await openForm(app, `/ui/templates/${web}/labels`);
     expect(form.markup).toContain("team=web\nstage=production");
     const wrong = await form.send({ labels: "team" });
-    expect(wrong.status).toBe(422);
-    expect(await wrong.text()).toContain("is not a label");
+    expect(wrong.status).toBe(400);
+    expect(await wrong.text()).toContain("must be NAME=value");
     const template = service.templates.find((one) => one.template_id === web);
     Object.assign(template!.labels, { meanwhile: "yes" });
     await form.send({ labels: "team=core\r\nexample.org/cost-centre=4711\r\nnew=" });
@@ -213,7 +118,7 @@ describe("the settings of a template", () => {
   test("protection can be set and removed, and is shown where deletion is offered", async () => {
     const { app, service } = createUiApp();
     const guarded = await markup(`/ui/templates/${tplId("f")}/delete`);
-    expect(guarded).toContain("It is protected from deletion");
+    expect(guarded).toContain("is protected from deletion");
     expect(guarded).toContain(`/ui/templates/${tplId("f")}/unprotect`);
     expect(guarded).not.toContain('method="post"');
     expect(await markup(`/ui/templates/${tplId("f")}`)).toContain("Protected</span>");
@@ -226,15 +131,11 @@ describe("the settings of a template", () => {
     }
   });
 
-  test("redo on a node waits for the job that works there, and names it", async () => {
-    const busy = await markup(`/ui/templates/${tplId("d")}`);
-    expect(busy).toMatch(/<button[^>]*disabled[^>]*>\s*Redo on node-2\s*<\/button>/);
-    expect(busy).toContain(`/ui/jobs/${SPREADING_JOB}`);
-    expect(busy).not.toContain("redo/confirm");
-    expect(await markup(`/ui/templates/${notebooks}`)).toContain("redo/confirm?redo_mode=NODES");
+  test("a failed replica has a link to a redo on its node", async () => {
+    expect(await markup(`/ui/templates/${notebooks}`)).toContain("redo?nodes=node-b.example.org");
   });
 
-  test.each(["/ui/promote?tag=stable&template=" + notebooks, "/ui/tags/stable/rollback"])(
+  test.each(["/ui/promote", "/ui/tags/stable/rollback"])(
     "%s is refused without the session's token",
     async (path) => {
       const { app, service } = createUiApp();

@@ -1,21 +1,15 @@
 import { describe, expect, test } from "vitest";
 import * as format from "../../../src/ui/frame/format.ts";
-import { findField, parseForm } from "../../../src/ui/frame/form.ts";
 import { status } from "../../../src/ui/frame/status.ts";
 import { createSubmissions } from "../../../src/ui/routes/submissions.ts";
 import { noticeText } from "../../../src/ui/models/notices.ts";
 import { commandLines } from "../../../src/ui/models/command-lines.ts";
-import {
-  deletePlan,
-  jobSentence,
-  phaseSteps,
-  progressText,
-  replicaViews,
-  templateSentence,
-} from "../../../src/ui/models/templates.ts";
-import { aJob, aReplica, aSandbox, aTemplate } from "../../support/fake-http-service.ts";
+import { jobSentence, phaseSteps, progressText } from "../../../src/ui/models/jobs.ts";
+import { replicaViews, templateSentence } from "../../../src/ui/models/replicas.ts";
+import { aJob, aReplica, aTemplate } from "../../support/fake-http-service.ts";
 
 const START = Date.parse("2026-01-02T03:04:05.000Z");
+const HEALTHY = new Set(["node-a", "node-b"]);
 const at = (seconds: number): string => new Date(START + seconds * 1_000).toISOString();
 
 describe("numbers and times", () => {
@@ -106,21 +100,31 @@ describe("templates", () => {
     ],
   });
   test("a partially ready template says which node failed, where and why", () => {
-    expect(templateSentence(partial, undefined, 0)).toBe(
+    expect(templateSentence(partial, undefined, HEALTHY, 0)).toBe(
       "Partially ready: 1 of 2 nodes. node-b failed at snapshotting: disk full.",
     );
   });
   test("goal and actual status differ when a node still has an unwanted replica", () => {
-    const views = replicaViews(aTemplate({ desired_nodes: ["node-b"] }));
+    const views = replicaViews(aTemplate({ desired_nodes: ["node-b"] }), HEALTHY);
     expect(views.map(({ nodeId, goal, actual }) => [nodeId, goal, actual.word])).toEqual([
       ["node-b", "Ready", "Pending"],
       ["node-a", "Absent", "Ready"],
     ]);
   });
-  test("the deletion page says what is deleted and which sandboxes prevent it", () => {
-    const plan = deletePlan(partial, [aSandbox(), aSandbox({ template_id: "tpl-other" })]);
-    expect(plan.users.map((box) => box.sandbox_id)).toEqual(["sb-1"]);
-    expect(plan.effects[1]).toContain("2 nodes (node-a, node-b)");
+  test("replicas that are stale, or whose node is dead, do not count as ready", () => {
+    const template = aTemplate({
+      desired_nodes: ["node-a", "node-b", "node-c"],
+      replicas: [
+        aReplica(),
+        aReplica({ node_id: "node-b", compat_status: "STALE" }),
+        aReplica({ node_id: "node-c" }),
+      ],
+    });
+    expect(templateSentence(template, undefined, HEALTHY, 0)).toMatch(
+      /^Ready on 1 of 3 nodes.* Stale on node-b,.* Not available on unhealthy nodes: node-c\.$/,
+    );
+    const states = replicaViews(template, HEALTHY).map(({ actual }) => actual.word);
+    expect(states).toEqual(["Ready", "Stale", "Unhealthy"]);
   });
 });
 
@@ -133,49 +137,6 @@ describe("texts from unknown values", () => {
     expect(noticeText("job-cancelled")).toBe("The job is being cancelled.");
     expect(noticeText("<b>hello</b>")).toBeUndefined();
     expect(noticeText("constructor")).toBeUndefined();
-  });
-});
-
-describe("the form for a new template", () => {
-  test("its text fields become an API request", () => {
-    const parsed = parseForm({
-      source_image_ref: " busybox:1 ",
-      writable_layer_size: "1Gi",
-      display_name: "",
-      registry_password: "",
-      exposed_ports: "8080, 9000",
-      probe_port: "8080",
-      envs: "A=1\nB=x=y",
-      command: "sh\n-c\nsleep 1",
-    });
-    expect(parsed).toMatchObject({
-      request: {
-        source_image_ref: "busybox:1",
-        writable_layer_size: "1Gi",
-        exposed_ports: [8080, 9000],
-        container_overrides: {
-          command: ["sh", "-c", "sleep 1"],
-          envs: [
-            { key: "A", value: "1" },
-            { key: "B", value: "x=y" },
-          ],
-          probe: { port: 8080 },
-        },
-      },
-    });
-    expect("request" in parsed && "registry_password" in parsed.request).toBe(false);
-  });
-  test("each problem is shown at its field", () => {
-    const parsed = parseForm({ display_name: "Not Good", exposed_ports: "http", probe_port: "0" });
-    expect("problems" in parsed && Object.keys(parsed.problems).sort()).toEqual([
-      "display_name",
-      "exposed_ports",
-      "probe_port",
-      "source_image_ref",
-      "writable_layer_size",
-    ]);
-    expect(findField("/container_overrides/probe/path")).toBe("probe_path");
-    expect(findField("/instance_type")).toBe("form");
   });
 });
 
@@ -195,5 +156,7 @@ describe("repeated submissions", () => {
 
 test("the summary of an on-demand template names its holders", () => {
   const template = aTemplate({ status: "READY", on_demand: true, desired_nodes: ["a", "b"] });
-  expect(templateSentence(template, undefined, START)).toMatch(/^Ready on demand.*: a, b;/);
+  expect(templateSentence(template, undefined, HEALTHY, START)).toMatch(
+    /^Ready on demand.*: a, b;/,
+  );
 });

@@ -2,7 +2,7 @@
 import type { Hono } from "hono";
 import { expect, test } from "vitest";
 import { AppError } from "../../../src/domain/index.ts";
-import { nodeWhy, notReady } from "../../../src/ui/models/templates.ts";
+import { nodeWhy, notReady } from "../../../src/ui/models/replicas.ts";
 import { aTemplate, aTemplateWhy, aWhy } from "../../support/fake-http-service.ts";
 import { createUiApp, tplId } from "../../support/ui-site.ts";
 

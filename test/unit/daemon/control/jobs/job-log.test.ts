@@ -62,6 +62,14 @@ const texts = ({ items }: { items: readonly { message: string }[] }) =>
   items.map(({ message }) => message);
 
 describe("the log of a job, kept by three nodes", () => {
+  test("gives its last lines, of which each node reads only its own end", async () => {
+    const { logs, say, readAt } = await threeNodes();
+    for (let line = 0; line < 12; line++) say(line % 4 === 3 ? "host-1" : "host-2", `${line}`);
+    expect(texts(await readAt("host-3", { last: 3 }))).toEqual(["9", "10", "11"]);
+    const items = (await logs.get("host-2")?.read(JOB.job_id, { last: 2 })) ?? [];
+    expect(texts({ items })).toEqual(["9", "10"]);
+  });
+
   test("is the same at each of them, in chronological order", async () => {
     const { say, readAt } = await threeNodes();
     say("host-1", "asked for");
