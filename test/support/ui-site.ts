@@ -5,7 +5,6 @@ import type { AddressInfo } from "node:net";
 import { createUi } from "../../src/ui/index.ts";
 import type { AuthConfig } from "../../src/daemon/http/kit/ports.ts";
 import { openForm } from "../../src/daemon/http/page/upload-form.ts";
-import { sendBundle } from "../../src/daemon/http/kit/bundle-files.ts";
 import { toCommandLine } from "../../src/cli/request-commands/command-line.ts";
 import { createPageSessions } from "../../src/daemon/http/page/page-sessions.ts";
 import { realClock } from "../../src/system/clock.ts";
@@ -88,7 +87,7 @@ export const openToAll = createPageSessions({
 });
 
 /** The same functions that the daemon passes in. */
-export const bundleFiles = { send: sendBundle, openForm };
+export const bundleFiles = { openForm };
 
 export const silentLog: Log = {
   debug: () => undefined,

@@ -30,7 +30,6 @@ import { createAdmit } from "../http/gateway/admission.ts";
 import { withInsideEnvd } from "../http/envd/inside.ts";
 import { createGateway, type Envd } from "../http/gateway/gateway.ts";
 import { openForm } from "../http/page/upload-form.ts";
-import { sendBundle } from "../http/kit/bundle-files.ts";
 import { openMemberListener } from "../http/server/member-listener.ts";
 import type { AppDeps, AuditPort, IssuedTokens, TokenCipher } from "../http/kit/ports.ts";
 import { createPageApi } from "../http/page/page-api.ts";
@@ -123,7 +122,7 @@ export async function openListeners(
     version,
     clock,
     random,
-    bundleFiles: { send: sendBundle, openForm },
+    bundleFiles: { openForm },
     log: log.child({ module: "ui" }),
     signal: closing.signal,
   });

@@ -13,11 +13,10 @@ import {
   sharedNameText,
   stillInUse,
 } from "../../domain/index.ts";
-import { count, formatSize } from "../frame/format.ts";
+import { shortList, count, formatSize } from "../frame/format.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import { copiesInput, splitLines } from "../models/inputs.ts";
 import { createNames } from "../models/lookups.ts";
-import { shortList } from "../models/redo.ts";
 import { nodeChoices } from "../models/run-form.ts";
 import { sandboxName } from "../models/sandboxes.ts";
 import { findLineage, listHolders, snapshotName } from "../models/snapshots.ts";

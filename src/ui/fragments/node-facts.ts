@@ -2,9 +2,10 @@ import { reportAccelerator, type NodeFact } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
-import { sentence, storageText } from "../models/templates.ts";
+import { sentence } from "../models/templates.ts";
 import { acceleratorCell } from "./accelerators.ts";
 import { copyable, facts, prose, statusMark, timeAgo, unusualType } from "../frame/bits.ts";
+import { storageText } from "../models/nodes.ts";
 
 const disk = (node: NodeFact): Html =>
   html`<meter

@@ -1,7 +1,7 @@
 import type { Attention, JobInfo, Overview, TemplateInfo } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
-import { countsText, sentence, sum } from "../models/templates.ts";
+import { sentence } from "../models/templates.ts";
 import { count } from "../frame/format.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { commandBox, emptyState, prose, tile, timeAgo } from "../frame/bits.ts";
@@ -11,6 +11,17 @@ import { jobTable, templateTable } from "./tables.ts";
 import { actionLink } from "../actions/action.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import { JOB_ACTIONS } from "../actions/template-jobs.ts";
+import { sentenceCase } from "../frame/status.ts";
+
+/** For example `3 ready · 1 running`. States without entries are left out. */
+const countsText = (counts: Readonly<Record<string, number>>): string =>
+  Object.entries(counts)
+    .filter(([, number]) => number > 0)
+    .map(([state, number]) => `${number} ${sentenceCase(state).toLowerCase()}`)
+    .join(" · ");
+
+const sum = (counts: Readonly<Record<string, number>>): number =>
+  Object.values(counts).reduce((total, number) => total + number, 0);
 
 /** For example `3 succeeded · 1 failed`. */
 function endedText({ READY = 0, FAILED = 0 }: Overview["jobs"]): string {

@@ -1,14 +1,13 @@
 /** Reports that ask all nodes: why something is kept or not ready, and who uses it. */
 import { isAppError } from "../../domain/index.ts";
 import type { ArtifactWhy, RuntimeRefList, TemplateWhy } from "../../domain/index.ts";
-import { count, formatSize } from "../frame/format.ts";
+import { shortList, count, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { nodeStatus, status } from "../frame/status.ts";
 import { phaseWord } from "../models/jobs.ts";
 import { notReady } from "../models/replicas.ts";
 import { sentence } from "../models/templates.ts";
 import { statusMark, timeAgo } from "../frame/bits.ts";
-import { shortList } from "../models/redo.ts";
 import { andMore } from "./lists.ts";
 import { table } from "./tables.ts";
 import type { Visitor } from "../frame/visitor.ts";

@@ -6,8 +6,6 @@ import {
   type TemplateInfo,
   durationText,
 } from "../../domain/index.ts";
-import { formatSize } from "../frame/format.ts";
-import { sentenceCase } from "../frame/status.ts";
 
 /** Returns the name, or else the image without its digest, or else the id. */
 export const templateName = (
@@ -48,45 +46,8 @@ export function sleepText({ sleep_after_s: seconds }: SleepSetting): string {
   return seconds === 0 ? "never" : `after ${durationText(seconds)} without use`;
 }
 
-/** Explains why a protected item can't be deleted. Undefined if it is not protected. */
-export const guardText = ({ protected: isProtected }: { readonly protected: boolean }) =>
-  isProtected ? "It is protected from deletion, including retention." : undefined;
-
 /** Formats an error message as a sentence. */
 export const sentence = (message: string): string =>
   message === ""
     ? ""
     : `${message.charAt(0).toUpperCase()}${message.slice(1).replace(/(?<!\.)\.+$/, "")}.`;
-
-/* ---- nodes ----------------------------------------------------------------------------------- */
-
-/** Explains the storage mode; blank if everything is normal. */
-export const storageMeaning = (storage: NodeFact["storage"]): string =>
-  storage.write_error !== undefined
-    ? failure(storage.last_error)
-    : {
-        healthy: "",
-        warn: "getting full",
-        reject: "no new snapshots",
-        delete_only: "only deletions",
-        unknown: storage.last_error === "" ? "not measured yet" : failure(storage.last_error),
-      }[storage.mode];
-
-/** Free space, with an explanation of the storage mode. */
-export function storageText({ storage }: NodeFact): string {
-  const free = `${formatSize(storage.free_bytes)} free of ${formatSize(storage.total_bytes)}`;
-  const meaning = storageMeaning(storage);
-  return meaning === "" ? free : `${free} · ${meaning}`;
-}
-
-/* ---- overview -------------------------------------------------------------------------------- */
-
-/** For example `3 ready · 1 running`. States without entries are left out. */
-export const countsText = (counts: Readonly<Record<string, number>>): string =>
-  Object.entries(counts)
-    .filter(([, number]) => number > 0)
-    .map(([state, number]) => `${number} ${sentenceCase(state).toLowerCase()}`)
-    .join(" · ");
-
-export const sum = (counts: Readonly<Record<string, number>>): number =>
-  Object.values(counts).reduce((total, number) => total + number, 0);

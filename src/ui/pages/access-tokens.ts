@@ -15,9 +15,9 @@ import { status } from "../frame/status.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
-import { shortList } from "../models/redo.ts";
 import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 import { sentence } from "../models/templates.ts";
+import { shortList } from "../frame/format.ts";
 
 const row = (token: AccessTokenView, visitor: Visitor): Html => {
   const { now } = visitor;

@@ -17,8 +17,9 @@ import type { Visitor } from "../frame/visitor.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize } from "../frame/format.ts";
 import { timeAgo } from "../frame/bits.ts";
-import { storageMeaning, templateName } from "../models/templates.ts";
+import { templateName } from "../models/templates.ts";
 import type { Names } from "../models/names.ts";
+import { storageMeaning } from "../models/nodes.ts";
 
 function withNames(largest: LargestUsers | undefined, names: Names): LargestUsers | undefined {
   const toName = ({ kind, id }: DiskUser) => {

@@ -4,7 +4,6 @@ import type { Context } from "hono";
 import type {
   ApiRequest,
   ApiRoute,
-  CallContext,
   ToCommandLine,
   Caller,
   Clock,
@@ -30,15 +29,8 @@ export interface UploadForm {
   readonly close: () => Promise<void>;
 }
 
-/** Streams bundles to the browser and uploaded files from it, like the API. */
+/** Reads uploaded files while they arrive. */
 export interface BundleFiles {
-  send(
-    deps: { readonly services: Services; readonly log: Log },
-    id: string,
-    context: CallContext,
-    headers: Readonly<Record<string, string>>,
-    outgoing: ServerResponse | undefined,
-  ): Promise<Response>;
   /** Reads a form up to its first file. @throws AppError invalid_request */
   openForm(request: Request): Promise<UploadForm>;
 }

@@ -1,4 +1,4 @@
-/** Streams bundles over HTTP, for the API and the status page. */
+/** Streams bundles over HTTP. */
 import type { ServerResponse } from "node:http";
 import type { CallContext, Services, Log } from "../../../domain/index.ts";
 
