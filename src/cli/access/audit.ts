@@ -95,7 +95,7 @@ export function registerAudit(program: Command, context: CliContext): void {
     .option("--until <time>", "an age or a date, as for --since")
     .option("--actor <text>", "only callers whose name contains this, such as token:ci")
     .option("--action <text>", "only actions that contain this, such as DELETE")
-    .option("--subject <text>", "only changes of what contains this, such as a template's id")
+    .option("--subject <text>", "only changes of what contains this, such as an id or a name")
     .option("--result <text>", "only these results: ok, or an error code")
     .option("--node <node>", "only this node's rows")
     .option("--limit <count>", "newest rows to show", atLeastOne, 100)

@@ -18,7 +18,7 @@ export const auditEntrySchema = z.looseObject({
     .record(z.string(), z.unknown())
     .optional()
     .describe(
-      "from: address of the caller; via: node that passed the request on; name: the subject as it was typed; …",
+      "from: address of the caller; via: node that passed the request on; name: the subject's name, or the tag that was typed; …",
     ),
 });
 export type AuditEntry = z.infer<typeof auditEntrySchema>;

@@ -32,6 +32,7 @@ import type {
   UpdateSecretRequest,
 } from "../guest/egress/secret.ts";
 import type {
+  AccessToken,
   AccessTokenList,
   CreateAccessTokenRequest,
   CreatedAccessToken,
@@ -160,8 +161,8 @@ export interface SecretService {
 export interface AccessTokenService {
   /** Access tokens, newest first, without their secrets. */
   list(): AccessTokenList;
-  /** Finds the token that a revocation by this name means. */
-  findId(name: string): string | undefined;
+  /** Finds the token that a revocation by this id or name means. */
+  lookUp(idOrName: string): Pick<AccessToken, "token_id" | "name"> | undefined;
   /**
    * Creates an access token, whose secret is only in the response.
    * @throws AppError access_token_name_taken, no_quorum

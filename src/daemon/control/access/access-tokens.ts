@@ -137,8 +137,11 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     throw new AppError("access_token_name_taken", `${name} is the name of ${owner}`);
   };
 
+  const lookUp = (idOrName: string): AccessToken | undefined =>
+    records.get("token", idOrName) ?? findByName(idOrName);
+
   const findNamed = (idOrName: string): AccessToken => {
-    const found = records.get("token", idOrName) ?? findByName(idOrName);
+    const found = lookUp(idOrName);
     if (found !== undefined) return found;
     const text = `access token ${JSON.stringify(idOrName)} not found`;
     throw new AppError("access_token_not_found", text);
@@ -151,7 +154,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
     },
     isRequired: () => isRequired,
     find: (sha256) => records.index(TOKENS_BY_HASH).findAfter(sha256)?.value,
-    findId: (name) => findByName(name)?.token_id,
+    lookUp,
     isActive(tokenId) {
       const token = records.get("token", tokenId);
       return token === undefined ? !isRequired : accessTokenState(token, clock.now()) === "active";

@@ -256,8 +256,8 @@ export interface AppEnv {
     object: string;
     /** Id of what the request is about, for the audit row, if its path does not name it. */
     subject: string;
-    /** What the request's body called the subject. */
-    subjectName: string;
+    /** The subject's name, for the audit row, if the path does not have it. */
+    subjectName: string | undefined;
     /** The request's id as its client has written it, for the response. */
     givenId: string;
     /** Node that has forwarded the request. */

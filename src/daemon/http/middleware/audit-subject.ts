@@ -1,9 +1,9 @@
 /**
  * Finds the id of what a request's path names. Names are reused and tags move, so only the id ties
- * the audit rows of one object together.
+ * the audit rows of one object together. The rows also have the name, by which people search.
  */
 import { tryDecodeURIComponent } from "hono/utils/url";
-import { isAppError, isSandboxId, type Services } from "../../../domain/index.ts";
+import { isAppError, type Services } from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
 
@@ -27,34 +27,45 @@ export function namedInPath(c: AppContext): NamedInPath | undefined {
   return text ? { noun: pattern[at - 1] ?? "", text: tryDecodeURIComponent(text) } : undefined;
 }
 
-function findId(services: Services, { noun, text }: NamedInPath): string | undefined {
+interface Subject {
+  readonly id: string | undefined;
+  readonly name?: string | undefined;
+}
+
+function readSubject(services: Services, { noun, text }: NamedInPath): Subject | undefined {
   switch (noun) {
-    case "sandboxes":
-      return isSandboxId(text)
-        ? text
-        : services.sandboxes.get(text, { all: true, unreachable: true }).sandbox_id;
-    case "templates":
-      return services.templates.get(text).template_id;
-    case "snapshots":
-      return services.snapshots.get(text).snapshot_id;
-    case "tokens":
-      return services.accessTokens.findId(text);
+    case "sandboxes": {
+      const { sandbox_id, name } = services.sandboxes.get(text, { all: true, unreachable: true });
+      return { id: sandbox_id, name };
+    }
+    case "templates": {
+      const { template_id, display_name } = services.templates.get(text);
+      return { id: template_id, name: display_name };
+    }
+    case "snapshots": {
+      const { snapshot_id, display_name } = services.snapshots.get(text);
+      return { id: snapshot_id, name: display_name };
+    }
+    case "tokens": {
+      const token = services.accessTokens.lookUp(text);
+      return { id: token?.token_id, name: token?.name };
+    }
     case "nodes":
-      return services.nodes.get(text).node_id;
+      return { id: services.nodes.get(text).node_id };
     default:
       return undefined;
   }
 }
 
 /** Undefined if the path names nothing that the caller can see. */
-export function findSubjectId(
+export function findSubject(
   { servicesFor }: SubjectDeps,
   c: AppContext,
   named = namedInPath(c),
-): string | undefined {
+): Subject | undefined {
   if (named === undefined) return undefined;
   try {
-    return findId(servicesFor(c.get("caller")), named);
+    return readSubject(servicesFor(c.get("caller")), named);
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;
@@ -63,14 +74,19 @@ export function findSubjectId(
 
 /** For a handler whose request names the subject in its body. Call this before the change. */
 export function setSubject(deps: SubjectDeps, c: AppContext, named: NamedInPath): void {
-  c.set("subject", findSubjectId(deps, c, named) ?? named.text);
-  c.set("subjectName", named.text);
+  const { id = named.text, name } = findSubject(deps, c, named) ?? {};
+  c.set("subject", id);
+  // A typed name is kept, because it may be a tag.
+  c.set("subjectName", id === named.text ? name : named.text);
 }
 
 /** Runs before the handler, after which the object may be gone, or have another name. */
 export function noteSubject(deps: SubjectDeps, c: AppContext): void {
   if (!isChange(c.req.method) && routePolicy(c).inside === undefined) return;
   // The page signs its visitor in later.
-  const id = c.req.path.startsWith("/ui/") ? undefined : findSubjectId(deps, c);
-  if (id !== undefined) c.set("subject", id);
+  const named = c.req.path.startsWith("/ui/") ? undefined : namedInPath(c);
+  const { id, name } = (named && findSubject(deps, c, named)) ?? {};
+  if (id === undefined) return;
+  c.set("subject", id);
+  if (id === named?.text) c.set("subjectName", name);
 }

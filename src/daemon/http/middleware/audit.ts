@@ -7,12 +7,12 @@ import { toAppError } from "../kit/response.ts";
 import { callerAddress, type AppContext, type AuditRow, type RouteDeps } from "../kit/ports.ts";
 import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
 import { createAuditWriter } from "./audit-writer.ts";
-import { findSubjectId, namedInPath, type SubjectDeps } from "./audit-subject.ts";
+import { findSubject, namedInPath, type SubjectDeps } from "./audit-subject.ts";
 
 /** The changed resource, from the handler, the path or the Location header. */
 const auditSubject = (deps: SubjectDeps, c: AppContext): string =>
   c.get("subject") ??
-  findSubjectId(deps, c) ??
+  findSubject(deps, c)?.id ??
   namedInPath(c)?.text ??
   c.res.headers.get("location")?.split("?")[0]?.split("/").at(-1) ??
   "";
@@ -24,8 +24,12 @@ function isWritten(c: AppContext, isRefused: boolean): boolean {
   return isChange(c.req.method) && !reads && c.get("isReplayed") !== true;
 }
 
-const toAuditRow = (c: AppContext, subject: string, result: string, status: number): AuditRow => {
-  const name = c.get("subjectName") ?? namedInPath(c)?.text;
+const toAuditRow = (
+  c: AppContext,
+  { subject, name }: { subject: string; name: string | undefined },
+  result: string,
+  status: number,
+): AuditRow => {
   const via = c.get("via");
   const token_id = c.get("caller")?.token_id;
   const isInside = routePolicy(c).inside !== undefined;
@@ -39,7 +43,7 @@ const toAuditRow = (c: AppContext, subject: string, result: string, status: numb
     details: {
       from: c.get("from") ?? callerAddress(c),
       status,
-      ...(name === undefined || name === subject ? {} : { name: name.slice(0, 256) }),
+      ...(!name || name === subject ? {} : { name: name.slice(0, 256) }),
       ...(via === undefined ? {} : { via }),
       ...(token_id === undefined ? {} : { token_id }),
       ...(object === undefined ? {} : { object: object.slice(0, 256) }),
@@ -55,8 +59,9 @@ export const auditPart = (
   c: AppContext,
   subject: string,
   status = 201,
+  name?: string,
 ): Promise<void> =>
-  createAuditWriter(deps.audit, deps.log, deps.clock)(toAuditRow(c, subject, "ok", status), false);
+  createAuditWriter(deps.audit, deps.log, deps.clock)(toAuditRow(c, { subject, name }, "ok", status), false);
 
 /** The function runs after the handler. It returns a promise only if it writes a row. */
 export function createAudit(deps: AuditDeps & SubjectDeps) {
@@ -67,7 +72,8 @@ export function createAudit(deps: AuditDeps & SubjectDeps) {
     const result = failure === undefined ? undefined : toAppError(failure);
     const isRefused = result !== undefined && [401, 403, 429].includes(result.row.status);
     if (!isWritten(c, isRefused)) return undefined;
-    const row = toAuditRow(c, auditSubject(deps, c), result?.code ?? "ok", c.res.status);
+    const name = c.get("subjectName") ?? namedInPath(c)?.text;
+    const row = toAuditRow(c, { subject: auditSubject(deps, c), name }, result?.code ?? "ok", c.res.status);
     return write(row, isRefused);
   };
 }

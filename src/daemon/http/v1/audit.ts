@@ -26,7 +26,7 @@ const search = route(
       until: time.describe("an age such as 2h or 7d, or a date"),
       actor: text.describe("part of the caller's name"),
       action: text.describe("part of the action, such as DELETE or /v1/templates"),
-      subject: text.describe("part of the id of what was changed, or of the name that was typed"),
+      subject: text.describe("part of the id or name of what was changed"),
       result: text.describe("part of the result: ok or an error code"),
       node,
       limit: count(1, LIMITS.auditPage).optional(),

@@ -39,7 +39,7 @@ export const doctorRoute = route(
     },
   },
   async ({ services, clock }, c, { query }) =>
-    json({ items: await diagnose(services, callContext(c), clock.now(), query.url) }),
+    json({ items: await diagnose(services, callContext(c), clock.now(), query) }),
 );
 
 export const debugRoute = route(

@@ -90,7 +90,7 @@ const batch = route(
     const onResult = (result: BatchResult): void => {
       lines.send(toEvent(result));
       if ("sandbox" in result) {
-        rows.push(auditPart(deps, c, result.sandbox.sandbox_id));
+        rows.push(auditPart(deps, c, result.sandbox.sandbox_id, 201, result.sandbox.name));
         return onFirst(undefined);
       }
       const isNew = !signal.aborted && !errors.includes(result.error);

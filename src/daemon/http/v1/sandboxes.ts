@@ -58,6 +58,7 @@ const run = route(
   async ({ services }, c, { body }) => {
     assertNoProblems(httpRuleProblems(body.egress?.rules, "/egress/rules"));
     const context = { ...callContext(c), signal: c.req.raw.signal };
+    c.set("subjectName", body.name);
     const sandbox = await services.sandboxes.run(body, context);
     c.set("subject", sandbox.sandbox_id);
     return json(sandbox, 201, { location: `/v1/sandboxes/${sandbox.sandbox_id}` });

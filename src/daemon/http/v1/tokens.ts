@@ -39,7 +39,9 @@ const create = route(
     responses: { 201: { description: "the token, shown once", schema: CreatedAccessToken } },
   },
   async ({ services }, c, { body }) => {
+    c.set("subjectName", body.name);
     const made = await services.accessTokens.create(body, callContext(c));
+    c.set("subjectName", made.name);
     return json(made, 201, { location: `/v1/tokens/${made.token_id}` });
   },
 );
