@@ -65,7 +65,9 @@ test("the configured servers are tried, and guests need the authority in ca_file
 
 test("only the role admin may name a server", async () => {
   const context = { requestId: "", actor: "", caller: { actor: "", role: "write" } } as const;
-  await expect(diagnose({} as Services, context, 0, "https://a.test")).rejects.toMatchObject({
+  await expect(
+    diagnose({} as Services, context, 0, { url: "https://a.test" }),
+  ).rejects.toMatchObject({
     code: "forbidden",
   });
 });

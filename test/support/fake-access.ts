@@ -73,7 +73,7 @@ export const fakeAccessTokens = (
     items: [anAccessToken(), anAccessToken({ token_id: "00", name: "old", state: "revoked" })],
     required: true,
   }),
-  findId: (name) => (name === anAccessToken().name ? anAccessToken().token_id : undefined),
+  lookUp: (text) => [anAccessToken()].find(({ name, token_id }) => [name, token_id].includes(text)),
   async create(request, context) {
     enter("createAccessToken", request, context);
     const { role, name = "token-1", templates } = request;

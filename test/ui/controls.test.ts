@@ -104,7 +104,7 @@ test("the first Tab stop is a link that skips to the content", async () => {
 test("without script, a visitor can create and revoke join tokens", async () => {
   const page = await open("/ui/cluster", { javaScriptEnabled: false });
   await page.getByRole("link", { name: "Make a join token" }).click();
-  await page.getByLabel("Good for").selectOption("1 day");
+  await page.getByLabel("Good for").fill("1d");
   await page.getByLabel("Nodes that may join").fill("3");
   await page.getByRole("button", { name: "Make token" }).click();
   await page.getByText("templatecenter cluster join tcj1.secret").waitFor();

@@ -58,13 +58,17 @@ export async function diagnose(
     findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
     if (services.projects.list().length > 0)
       findings.push(...restrictionFindings(nodes), ...(services.status.checkSharing?.() ?? []));
-    await addCostly("keys", async () => secretKeyFindings((await services.status.checkKeys?.()) ?? []));
+    await addCostly("keys", async () =>
+      secretKeyFindings((await services.status.checkKeys?.()) ?? []),
+    );
     await addCostly("outgoing", () => services.status.checkOutgoing?.(url));
     findings.push(jobFinding(services.jobs.list().items, now));
     findings.push(...workFindings(services.status.queues?.() ?? []));
     findings.push(keptFinding(services.snapshots.list({ status: "FAILED", limit: 100 }).items));
     await addCostly("clocks", () => [clockFinding(services.sandboxes.listLocal())]);
-    await addCostly("gc", async () => gcFindings(await services.artifacts.collectGarbage({ dryRun: true }, context)));
+    await addCostly("gc", async () =>
+      gcFindings(await services.artifacts.collectGarbage({ dryRun: true }, context)),
+    );
   } catch (error) {
     if (!isAppError(error) || (error.code === "forbidden" && findings.length === 0)) throw error;
     findings.push(daemonFailure(error));

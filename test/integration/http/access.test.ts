@@ -314,7 +314,8 @@ describe("the page", () => {
 
   it("keeps the cluster's webhooks and projects from the role write", async () => {
     const { cookie, csrf } = await signIn("tct_write");
-    expect((await open("/ui/webhooks", cookie)).status).toBe(403);
+    for (const path of ["/ui/webhooks", "/ui/tokens", "/ui/audit"])
+      expect((await open(path, cookie)).status).toBe(403);
     expect((await open("/ui/volumes", cookie)).text).not.toContain('href="/ui/webhooks"');
     for (const path of ["/ui/new-webhook", "/ui/webhooks/ci/delete", "/ui/new-project"]) {
       const body = new URLSearchParams({ csrf_token: csrf, name: "ci", url: "https://ci.example" });
@@ -335,12 +336,12 @@ describe("the page", () => {
   it("shows a new token once, lists tokens, and searches the audit trail", async () => {
     const { cookie, csrf } = await signIn("tct_admin");
     const make = (fields: Record<string, string>) =>
-      fetch(`${server.url}/ui/tokens`, {
+      fetch(`${server.url}/ui/tokens/new`, {
         method: "POST",
         headers: { cookie, origin: server.url },
         body: new URLSearchParams({ csrf_token: csrf, ...fields }),
       });
-    const made = await make({ role: "use", templates: "web, py-*", ttl_seconds: "86400" });
+    const made = await make({ role: "use", templates: "web\npy-*", ttl_seconds: "86400" });
     expect([made.status, await made.text()]).toMatchObject([
       200,
       expect.stringContaining("tct_secret"),
@@ -350,12 +351,12 @@ describe("the page", () => {
       templates: ["web", "py-*"],
       ttl_seconds: 86_400,
     });
-    expect((await make({ role: "read", templates: "web" })).status).toBe(422);
+    expect((await make({ role: "read", templates: "web" })).status).toBe(400);
     expect((await open("/ui/tokens", cookie)).text).toContain("python-*");
     const trail = await open("/ui/audit?actor=ci", cookie);
     expect(trail.text).toContain("POST /v1/sandboxes");
-    expect(trail.text).toContain("The rows of node-b are missing");
-    expect((await open("/ui/audit?since=soon", cookie)).status).toBe(422);
+    expect(trail.text).toContain("No response from node-b");
+    expect((await open("/ui/audit?since=soon", cookie)).status).toBe(400);
   });
 });
 

@@ -1,17 +1,15 @@
 import { describe, expect, test } from "vitest";
-import { quorumCard } from "../../../src/ui/fragments/cluster-parts.ts";
 import {
   healthItems,
   findLeader,
   reachWarning,
   removalEffects,
   shareViews,
-  tokenState,
 } from "../../../src/ui/models/cluster.ts";
 import { aCluster, aSwarms, aTemplate } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
-import { aPair, createUiApp } from "../../support/ui-site.ts";
-import { AppError } from "../../../src/domain/index.ts";
+import { aPair, createUiApp, uiNode } from "../../support/ui-site.ts";
+import { AppError, joinTokenState } from "../../../src/domain/index.ts";
 
 const item = (view: Parameters<typeof healthItems>[0], name: string) =>
   healthItems(view).find((one) => one.name === name);
@@ -48,7 +46,9 @@ describe("the health items", () => {
 test("the cluster's card says which nodes can take each other's guests", async () => {
   const refused_by = [{ nodes: ["b"], reason: "no avx2" }];
   const guests = { groups: [{ nodes: ["a"], refused_by }], best_guest_cpu: "Nehalem-v2" };
-  expect(String(await quorumCard({ ...aCluster(), guests }))).toMatch(
+  const view = () => ({ ...aCluster(), guests });
+  const { app } = createUiApp("full", undefined, () => ({ cluster: { view } }));
+  expect(await (await app.request("/ui/cluster")).text()).toMatch(
     /A guest of a cannot continue on b: no avx2\..*Nehalem-v2/,
   );
 });
@@ -81,17 +81,16 @@ describe("join tokens", () => {
     uses_left,
   });
   test.each([
-    ["2026-11-20T13:00:00Z", 1, "Good", "in 60 min"],
-    ["2026-11-20T13:00:00Z", 0, "Used up", "in 60 min"],
-    ["2026-11-20T11:59:59Z", 1, "Expired", "over"],
-  ])("valid until %s with %i uses: %s", (expires, uses, word, left) => {
-    const found = tokenState(token(expires, uses), now);
-    expect([found.state.word, found.left]).toEqual([word, left]);
+    ["2026-11-20T13:00:00Z", 1, "GOOD"],
+    ["2026-11-20T13:00:00Z", 0, "USED"],
+    ["2026-11-20T11:59:59Z", 1, "EXPIRED"],
+  ])("valid until %s with %i uses: %s", (expires, uses, state) => {
+    expect(joinTokenState(token(expires, uses), now)).toBe(state);
   });
 
   test("a revoked token is not shown as good", () => {
     const revoked = { ...token("2026-11-20T13:00:00Z", 1), revoked_at: "2026-11-20T11:00:00Z" };
-    expect(tokenState(revoked, now).state.word).toBe("Revoked");
+    expect(joinTokenState(revoked, now)).toBe("REVOKED");
   });
 
   test("a node that only listens on loopback says that other hosts cannot join", () => {
@@ -104,8 +103,7 @@ describe("join tokens", () => {
 test("a removal says what is lost and what the new quorum is", () => {
   const [one, two, three] = aCluster().members;
   const view = { ...aCluster(), members: [one!, two!, three!] };
-  const lost = { onlyReplicas: [aTemplate({ display_name: "web" })] };
-  const effects = removalEffects("node-2", view, { ...lost, left: 2, blocked: "" }).join("\n");
+  const effects = removalEffects("node-2", view, [aTemplate({ display_name: "web" })]).join("\n");
   expect(effects).toContain("1 template not ready on any other node: web.");
   expect(effects).toContain("only possible while both are up");
 });
@@ -114,13 +112,24 @@ describe("the removal page", () => {
   const path = "/ui/cluster/members/node-2/remove";
   const copy = { kind: "snapshot", id: "snap-1", name: "<b>before</b>" } as const;
 
+  test.each([
+    ["the serving node", "full", "node-1", "let it leave"],
+    ["a lone node", "empty", "node-a", "is in no cluster"],
+    ["a member without a quorum", "two", "node-2", "no quorum"],
+  ] as const)("has no button for %s", async (_name, kind, id, why) => {
+    const page = await createUiApp(kind).app.request(`/ui/cluster/members/${id}/remove`);
+    const markup = await page.text();
+    expect(markup).toContain(why);
+    expect(markup).not.toContain('id="send"');
+  });
+
   test("asks for no confirmation of data loss when nothing is lost", async () => {
     const { app, service } = createUiApp();
     service.cluster = aCluster();
     const form = await openForm(app, path);
     expect(form.markup).not.toContain("accept_data_loss");
     await form.send();
-    expect(service.calls.at(-1)?.argument).toEqual({ id: "node-2", accept_data_loss: false });
+    expect(service.calls.at(-1)?.argument).toEqual({ id: "node-2" });
   });
 
   test("lists data that only this node has, and removes it after confirmation", async () => {
@@ -130,11 +139,11 @@ describe("the removal page", () => {
     const form = await openForm(app, path);
     expect(form.markup).toContain('href="/ui/snapshots/snap-1"');
     expect(form.markup).not.toContain(copy.name);
-    expect(form.markup).toMatch(/name="accept_data_loss"[^>]* required/);
-    service.failWith = new AppError("data_would_be_lost");
+    expect(form.markup).toContain('name="accept_data_loss"');
+    service.failWith = new AppError("data_would_be_lost", "only node-2 has snap-1");
     const refused = await form.send();
     expect(refused.status).toBe(409);
-    expect(await refused.text()).toContain("The node has data that exists nowhere else");
+    expect(await refused.text()).toContain("only node-2 has snap-1");
     service.failWith = undefined;
     await form.send({ accept_data_loss: "on" });
     expect(service.calls.at(-1)?.argument).toMatchObject({ accept_data_loss: true });
@@ -147,4 +156,30 @@ test("a leader whose session has expired leads nothing", () => {
   expect(findLeader(view, template)?.node_id).toBe("node-1");
   const leaders = view.leaders.map((leader) => ({ ...leader, valid: false }));
   expect(findLeader({ ...view, leaders }, template)).toBeUndefined();
+});
+
+test("a dead node's page gives its silence as the cause, and a lone node cannot be drained", async () => {
+  const node = uiNode({ healthy: false, drained: true });
+  const { app } = createUiApp("empty", undefined, () => ({ nodes: { get: () => node } }));
+  const markup = await (await app.request("/ui/nodes/node-a")).text();
+  expect(/class="lead">([^<]*)/.exec(markup)?.[1]).toContain("It does not respond.");
+  expect(markup).toContain("<title>Unhealthy: node node-a");
+  expect(markup).not.toMatch(/href="[^"]*drain"/);
+});
+
+test("an open Doctor page does not repeat the costly checks, but a load does", async () => {
+  let checks = 0;
+  const checkPrograms = async () => [
+    { check: "QEMU", result: "ok" as const, detail: `run ${++checks}` },
+  ];
+  const { app } = createUiApp("empty", undefined, (_service, { status }) => ({
+    status: { ...status, checkPrograms },
+  }));
+  expect(await (await app.request("/ui/doctor")).text()).toContain("run 1");
+  const stream = await app.request("/ui/stream?page=/ui/doctor");
+  let sent = "";
+  for await (const text of stream.body!.pipeThrough(new TextDecoderStream()))
+    if (/run \d/.test((sent += text))) break;
+  expect(sent).toContain("run 1");
+  expect(await (await app.request("/ui/doctor")).text()).toContain("run 2");
 });

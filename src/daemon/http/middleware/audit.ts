@@ -61,7 +61,11 @@ export const auditPart = (
   status = 201,
   name?: string,
 ): Promise<void> =>
-  createAuditWriter(deps.audit, deps.log, deps.clock)(toAuditRow(c, { subject, name }, "ok", status), false);
+  createAuditWriter(
+    deps.audit,
+    deps.log,
+    deps.clock,
+  )(toAuditRow(c, { subject, name }, "ok", status), false);
 
 /** The function runs after the handler. It returns a promise only if it writes a row. */
 export function createAudit(deps: AuditDeps & SubjectDeps) {
@@ -73,7 +77,12 @@ export function createAudit(deps: AuditDeps & SubjectDeps) {
     const isRefused = result !== undefined && [401, 403, 429].includes(result.row.status);
     if (!isWritten(c, isRefused)) return undefined;
     const name = c.get("subjectName") ?? namedInPath(c)?.text;
-    const row = toAuditRow(c, { subject: auditSubject(deps, c), name }, result?.code ?? "ok", c.res.status);
+    const row = toAuditRow(
+      c,
+      { subject: auditSubject(deps, c), name },
+      result?.code ?? "ok",
+      c.res.status,
+    );
     return write(row, isRefused);
   };
 }

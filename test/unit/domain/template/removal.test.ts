@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { clusterAttention, removalCost } from "../../../../src/domain/index.ts";
+import { clusterAttention, isReadyOnlyAt } from "../../../../src/domain/index.ts";
 import { aCluster, aLoneNode, aReplica, aTemplate } from "../../../support/fake-http-service.ts";
 
 const view = () => ({ ...aCluster(), node_id: "node-1" });
@@ -15,25 +15,10 @@ describe("the cost of a removal", () => {
         replicas: [...at("node-2"), aReplica({ node_id: "node-3", status: "FAILED" })],
       }),
     ];
-    const cost = removalCost("node-2", view(), templates);
-    expect(cost.onlyReplicas.map((one) => one.template_id)).toEqual(["tpl-only", "tpl-half"]);
-    expect(removalCost("node-5", view(), templates).onlyReplicas).toEqual([]);
-  });
-
-  test.each([
-    ["the node that is asked", "node-1", view(), "let it leave"],
-    ["no member", "node-9", view(), "not a member"],
-    ["a lone node", "node-1", aLoneNode(), "not in a cluster"],
-  ])("%s cannot be removed", (_name, id, given, why) => {
-    expect(removalCost(id, given, []).blocked).toContain(why);
-  });
-
-  test("a removal needs a quorum, and with two nodes both", () => {
-    const quorum = { ...view().quorum, available: false };
-    expect(removalCost("node-2", { ...view(), quorum }, []).blocked).toContain("no quorum");
-    const two = { ...quorum, voters: ["node-1", "node-2"] };
-    expect(removalCost("node-2", { ...view(), quorum: two }, []).blocked).toContain("needs both");
-    expect(removalCost("node-2", view(), []).blocked).toBe("");
+    const findOnlyAt = (id: string) =>
+      templates.filter((one) => isReadyOnlyAt(id, one)).map((one) => one.template_id);
+    expect(findOnlyAt("node-2")).toEqual(["tpl-only", "tpl-half"]);
+    expect(findOnlyAt("node-5")).toEqual([]);
   });
 });
 

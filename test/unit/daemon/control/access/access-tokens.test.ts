@@ -6,7 +6,12 @@ import {
   type AccessTokens,
 } from "../../../../../src/daemon/control/access/access-tokens.ts";
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";
-import { CLUSTER, LIMITS, type Catalog } from "../../../../../src/domain/index.ts";
+import {
+  CLUSTER,
+  LIMITS,
+  listRevocationWarnings,
+  type Catalog,
+} from "../../../../../src/domain/index.ts";
 import { openCatalog } from "../../../../../src/storage/index.ts";
 import { realRandom } from "../../../../support/http-app.ts";
 import { withoutLimit, memoryRecords } from "../../../../support/records.ts";
@@ -20,9 +25,10 @@ let catalog: Catalog;
 let records: Records;
 let tokens: AccessTokens;
 
-const open = async () => {
+const open = async (hasTokenFile = false) => {
   const made = createAccessTokens({
     projects: { read: (name) => Promise.reject(new Error(name)) },
+    hasTokenFile,
     withName: (_kind, _name, work) => work(),
     withinLimit: withoutLimit,
     catalog,
@@ -118,5 +124,47 @@ describe("tokens are required", () => {
     await tokens.create({ role: "read", name: "new" }, me);
     expect(tokens.list().items.map(({ name }) => name)).toEqual(["new"]);
     expect(seen).not.toContain(false);
+  });
+});
+
+describe("the last admin token", () => {
+  const warn = (name: string, actor = "socket") => {
+    const list = tokens.list();
+    return listRevocationWarnings(
+      list,
+      list.items.find((one) => one.name === name)!,
+      actor,
+    );
+  };
+
+  it.each([
+    ["read", false, true],
+    ["read", true, false],
+    ["admin", false, false],
+  ] as const)(
+    "is missed by a first token of the role %s, with a file %s: %s",
+    async (role, hasFile, isMissed) => {
+      const { note } = await (await open(hasFile)).create({ role }, me);
+      expect(note?.includes("no valid token has the role admin")).toBe(isMissed);
+    },
+  );
+
+  it("is the one beside which all others have expired or were revoked", async () => {
+    await tokens.create({ role: "admin", name: "root" }, me);
+    await tokens.create({ role: "write", name: "ci" }, me);
+    await tokens.create({ role: "admin", name: "brief", ttl_seconds: 60 }, me);
+    await tokens.create({ role: "admin", name: "former" }, me);
+    await tokens.revoke("former", me);
+    expect(warn("root")).toEqual([]);
+    clock.time += 60_000;
+    expect(warn("root")).toEqual([expect.stringContaining("the last admin token")]);
+    expect([warn("ci"), warn("brief")]).toEqual([[], []]);
+  });
+
+  it("is no loss beside api_token_file, except to its own holder", async () => {
+    tokens = await open(true);
+    await tokens.create({ role: "admin", name: "root" }, me);
+    expect(warn("root")).toEqual([]);
+    expect(warn("root", "token:root")).toEqual([expect.stringContaining("your own token")]);
   });
 });

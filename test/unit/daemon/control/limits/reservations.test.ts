@@ -44,7 +44,13 @@ async function openNode() {
         version: 1,
       })),
     );
-  return { ...deps, fill, projects, secrets, tokens: createAccessTokens({ ...shared, projects }) };
+  return {
+    ...deps,
+    fill,
+    projects,
+    secrets,
+    tokens: createAccessTokens({ ...shared, projects, hasTokenFile: false }),
+  };
 }
 
 async function expectExact(create: (name: string) => Promise<unknown>, refusal: string) {
