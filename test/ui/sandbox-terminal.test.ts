@@ -208,7 +208,8 @@ async function change(name: string, action: string, body = {}) {
   return response.body as Record<string, unknown>;
 }
 
-const shows = (page: Page, line: string) => screen(page).getByText(line, { exact: true }).waitFor();
+const shows = (page: Page, line: string) =>
+  screen(page).getByText(line, { exact: true }).first().waitFor();
 
 /** Types until the shell responds, because keys are lost while the terminal is not connected. */
 async function expectOutput(page: Page, command: string, line: string): Promise<void> {
