@@ -78,24 +78,28 @@ type SnapshotReads = Pick<SnapshotService, "list" | "get" | "readyNodes" | "oper
 export function fakeSnapshotReads(
   snapshots: readonly TemplateRecord[] = SNAPSHOTS,
   more: readonly TemplateRecord[] = [],
+  listUsers: (id: string) => string[] = () => ["sb-1"],
 ): SnapshotReads {
   const find = (id: string) => {
     const found = snapshots.find((one) => one.template_id === id);
     if (found === undefined) throw new AppError("snapshot_not_found", `snapshot ${id} not found`);
     return found;
   };
-  const refs = { count: 1, sandboxes: ["sb-1"] };
+  const refs = (id: string) => ({ count: listUsers(id).length, sandboxes: listUsers(id) });
   return {
     list({ limit, next_token, ...filter } = {}) {
       const after = keyOfToken(next_token, BY_AGE) ?? "";
       const rows = snapshots
         .filter(snapshotFilter(filter))
-        .map((one) => ({ key: one.template_id, item: snapshotInfo(one, [], refs) }))
+        .map((one) => ({
+          key: one.template_id,
+          item: snapshotInfo(one, [], refs(one.template_id)),
+        }))
         .filter(({ key }) => key > after)
         .sort((a, b) => (a.key < b.key ? -1 : 1));
       return takePage(rows, pageSize(limit, SNAPSHOT_PAGE), BY_AGE);
     },
-    get: (id, options) => snapshotInfo(find(id), [], refs, options),
+    get: (id, options) => snapshotInfo(find(id), [], refs(id), options),
     readyNodes: (id) => [find(id).origin_node_id ?? ""],
     lineage: (id) => lineage([...more, ...snapshots], id),
     operation(id) {

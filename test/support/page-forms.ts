@@ -3,7 +3,7 @@ import type { Page } from "playwright-core";
 
 /** Opens the folded groups, and types each text into the input with that label. */
 export async function fillForm(page: Page, texts: Readonly<Record<string, string>>): Promise<void> {
-  await page.locator("form.form").waitFor();
+  await page.locator("form#action").waitFor();
   await page.evaluate("document.querySelectorAll('form details').forEach((e) => (e.open = true))");
   for (const [label, text] of Object.entries(texts)) {
     await page.getByLabel(label, { exact: true }).fill(text);

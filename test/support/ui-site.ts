@@ -455,7 +455,9 @@ function withOverview(service: FakeService, kind: SiteKind, swarms: SwarmView[])
   const compat = kind === "full" ? compatReads(ids) : kind === "two" ? compatReads() : {};
   const services: Services = withMethods(service.services, {
     compat,
-    snapshots: fakeSnapshotReads(kind === "full" ? SNAPSHOTS : [], ORIGINS),
+    snapshots: fakeSnapshotReads(kind === "full" ? SNAPSHOTS : [], ORIGINS, (id) =>
+      service.refs.flatMap((ref) => (ref.snapshot_id === id ? ref.sandbox_id : [])),
+    ),
     cluster: { view: cluster },
     artifacts: { swarms: () => swarms },
     nodes: {

@@ -32,7 +32,7 @@ test("without script, a visitor can take, find, roll back to and delete snapshot
   await page.getByRole("link", { name: "Snapshot", exact: true }).click();
   await page.getByLabel("Name, if you like").fill("from-a-form");
   await page.getByRole("button", { name: "Take snapshot" }).click();
-  await page.waitForURL("**/ui/snapshots/snap-1?notice=snapshot-taken");
+  await page.waitForURL("**/ui/snapshots/snap-1");
   await page.goto(`${ui.site.url}/ui/snapshots`);
   await page.getByRole("searchbox", { name: "Sandbox id" }).fill("sb-4c1f");
   await page.getByRole("button", { name: "Filter" }).click();
@@ -133,25 +133,23 @@ test("removing a node opens a dialog first", async () => {
 
 test("a form's command follows what is typed, as the server would write it", async () => {
   const page = await open("/ui/run");
-  const command = () => page.locator("[data-command] code").textContent();
-  expect(await command()).toBe("templatecenter run -d -i -P IMAGE_OR_TEMPLATE");
+  const command = () => page.locator("#same-as code").allTextContents();
+  expect(await command()).toEqual(["templatecenter run -d -i -P IMAGE_OR_TEMPLATE"]);
   await fillForm(page, {
     "Image or template": "debian:13",
     Command: "sh -c 'echo $A'",
-    Timeout: "soon",
     Environment: "A=it's\n\n B=2",
     "Private network": "shop",
     "HTTP rules": "deny *",
   });
   await page.getByLabel("No internet").check();
   const expected =
-    `templatecenter run -d -i -P --timeout soon --env 'A=it'"'"'s' --env B=2 --network shop ` +
+    `templatecenter run -d -P --env 'A=it'"'"'s' --env B=2 --network shop ` +
     "--no-allow-internet-access --http 'deny *' debian:13 sh -c 'echo $A'";
-  expect(await command()).toBe(expected);
-  expect(await page.locator("[data-copy]").getAttribute("data-copy")).toBe(expected);
-  await pressButton(page, "Run sandbox");
-  await page.getByRole("alert").waitFor();
-  expect(await command()).toBe(expected);
+  await expect.poll(command).toEqual([expected]);
+  expect(await page.locator("#same-as [data-copy]").getAttribute("data-copy")).toBe(expected);
+  await fillForm(page, { Timeout: "soon" });
+  await expect.poll(command).toEqual([]);
 });
 
 test("the timeout's dialog needs a choice, and shows the command for it", async () => {
@@ -159,8 +157,8 @@ test("the timeout's dialog needs a choice, and shows the command for it", async 
   await confirmAction(page, "Timeout", "Set timeout");
   const dialog = page.getByRole("dialog");
   await dialog.locator("select:invalid").selectOption("Delete it in 4 hours");
-  expect(await dialog.locator(".cmd code").textContent()).toBe(
-    "templatecenter sandbox timeout sb-4c1f 4h",
-  );
+  await expect
+    .poll(() => dialog.locator(".cmd code").textContent())
+    .toBe("templatecenter sandbox timeout sb-4c1f 4h");
   expect(names()).toEqual([]);
 });

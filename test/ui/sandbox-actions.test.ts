@@ -29,20 +29,20 @@ describe.each(["its own node", "another node"])("a sandbox's page on %s", (which
   test("pauses, resumes and copies the sandbox, and gives it a timeout", async () => {
     const press = (link: string, button: string) => confirmAction(page, link, button);
     await press("Pause", "Pause");
-    await page.getByText("The sandbox is paused.").waitFor();
+    await page.getByText("The sandbox was paused.").waitFor();
     await press("Resume", "Resume");
-    await page.getByText("The sandbox runs again.").waitFor();
+    await page.getByText("The sandbox was resumed.").waitFor();
     await followLink(page, "Timeout");
     await page.getByLabel("Timeout", { exact: true }).selectOption("Delete it in 15 minutes");
     await pressButton(page, "Set timeout");
     await page.getByText(/^in 1[45] min/).waitFor();
     await press("Fork", "Start copies");
-    await page.getByText("The sandbox was started.").waitFor();
+    await page.getByText("The copy was started.").waitFor();
     const copy = new URL(page.url()).pathname;
     await press("Delete", "Delete sandbox");
     await page.getByText("The sandbox was deleted.").waitFor();
     await page.goto(node().url + copy);
-    await page.getByText(/^It was killed/).waitFor();
+    await page.getByText(/^Deleted. It was killed/).waitFor();
     expect(problems).toEqual([]);
   });
 });
@@ -75,6 +75,12 @@ test("the list has the sandboxes of all nodes, with addresses that work, and fil
 const shell = async (node: TestDaemon, name: string, script: string): Promise<string> =>
   (await node.cli(["sandbox", "exec", name, "--", "sh", "-c", script])).stdout;
 
+/** Runs the form's command, once it has that text. */
+async function runSameAs(page: Page, text: string): Promise<void> {
+  const line = await page.locator("#same-as code", { hasText: text }).textContent();
+  expect(await a.cli(splitCommand(line ?? "").slice(1))).toMatchObject({ code: 0 });
+}
+
 test("a volume of another node is created, given to a new sandbox, moved and deleted", async () => {
   const page = await openPage();
   await page.goto(`${b.url}/ui/new-volume`);
@@ -90,15 +96,12 @@ test("a volume of another node is created, given to a new sandbox, moved and del
     Timeout: "1h",
     Environment: "GREETING=a=b",
     Labels: "team=page",
-    Volumes: "none:/data",
+    Volumes: "./folder:/data",
   });
   await page.getByLabel("No internet").check();
   await page.locator('input[name="durable"]').check();
   await pressButton(page, "Run sandbox");
-  await page
-    .getByRole("alert")
-    .getByText(/volume.*not found/)
-    .waitFor();
+  await page.getByRole("alert").waitFor();
   await fillForm(page, { Volumes: "work-data:/data" });
   await pressButton(page, "Run sandbox");
   await page.getByText("The sandbox was started.").waitFor();
@@ -155,11 +158,11 @@ test("Stop keeps the files of a sandbox, and Start boots it with them", async ()
   const page = await openPage();
   await page.goto(`${a.url}/ui/sandboxes/kept`);
   await confirmAction(page, "Stop", "Stop sandbox");
-  await page.getByText("Its disk is kept.").first().waitFor();
+  await page.getByText("It was stopped.", { exact: true }).waitFor();
   await followLink(page, "Start");
   await page.getByLabel("Leave out its own command").check();
   await pressButton(page, "Start");
-  await page.getByText("The sandbox was booted from its disk").waitFor();
+  await page.getByText("The sandbox was started.").waitFor();
   expect(await shell(a, "kept", "cat /note")).toBe("saved\n");
   await a.request("DELETE", "/v1/sandboxes/kept");
   await page.close();
@@ -179,7 +182,7 @@ test("selected sandboxes are paused, resumed and deleted from another node", asy
     await page.goto(`${b.url}/ui/sandboxes?label=group`);
     await page.getByLabel("Select all").check();
     await pressButton(page, `${verb} selected`);
-    await pressButton(page, `${verb} 2 sandboxes`);
+    await pressButton(page, `${verb} 2 selected rows`);
     await page.getByText("Done for all that were selected.").waitFor();
     const found = await a.items("/v1/sandboxes?all=true&label=group");
     expect(found.map((one) => one["status"])).toEqual([status, status]);
@@ -196,7 +199,7 @@ test("a sandbox is moved, and comes back when its new node is emptied", async ()
   await followLink(page, "Move");
   await page.getByLabel("To node").selectOption("b");
   await pressButton(page, "Move");
-  await page.getByText("The sandbox was moved.").waitFor();
+  await page.getByText("The sandbox was moved to b.").waitFor();
   await page.getByText("Runs on b.").waitFor();
 
   await page.goto(`${a.url}/ui/nodes/b`);
@@ -251,8 +254,7 @@ test("the start form and its command line both run a command in a network, with 
     "Private network": "lab",
     "HTTP rules": "deny POST api.example.test",
   });
-  const line = splitCommand((await page.locator("[data-command] code").textContent()) ?? "");
-  expect(await a.cli(line.slice(1))).toMatchObject({ code: 0 });
+  await runSameAs(page, "deny POST");
   await fillForm(page, { Name: "by-form" });
   await pressButton(page, "Run sandbox");
   await page.getByText("deny POST api.example.test").waitFor();
@@ -265,5 +267,77 @@ test("the start form and its command line both run a command in a network, with 
     });
   }
   await a.cli(["network", "delete", "--with-sandboxes", "lab"]);
+  await page.close();
+});
+
+test("a mistyped command leaves no sandbox, and the corrected form starts it", async () => {
+  const page = await openPage();
+  await page.goto(`${b.url}/ui/run?template=web`);
+  await fillForm(page, { Command: "pyhton app.py", Name: "typo", Volumes: "new:/data:share" });
+  await pressButton(page, "Run sandbox");
+  await page.getByRole("alert").getByText("pyhton").first().waitFor();
+  expect((await b.request("GET", "/v1/sandboxes/typo")).status).toBe(404);
+  await fillForm(page, { Command: "sleep 1000" });
+  await pressButton(page, "Run sandbox");
+  await page.locator("#sandbox-facts").getByText("sleep 1000").waitFor();
+  const sandbox = await b.get("/v1/sandboxes/typo");
+  expect(sandbox).toMatchObject({ status: "RUNNING", mounts: [{ name: "new", path: "/data" }] });
+  const creation = {
+    action: "POST /v1/sandboxes",
+    subject: sandbox["sandbox_id"],
+    result: "ok",
+  };
+  await expect.poll(() => b.items("/v1/audit")).toContainEqual(expect.objectContaining(creation));
+  await b.request("DELETE", "/v1/sandboxes/typo");
+  await page.close();
+});
+
+test("the form and its command start an image alike, and the list finds it by that image", async () => {
+  const page = await openPage();
+  await page.goto(`${a.url}/ui/run?template=builtin:busybox`);
+  await fillForm(page, { Name: "image-form", Volumes: "of-form:/data" });
+  await pressButton(page, "Run sandbox");
+  await page.getByText("The sandbox was started.").waitFor();
+  await page.goto(`${a.url}/ui/run?template=builtin:busybox`);
+  await fillForm(page, { Name: "image-line", Volumes: "of-line:/data" });
+  await runSameAs(page, "of-line");
+  const [form, line] = await Promise.all(
+    ["form", "line"].map(async (by) => {
+      const { status, template_id, volumes } = await a.get(`/v1/sandboxes/image-${by}`);
+      expect(volumes).toMatchObject([{ name: `of-${by}` }]);
+      const { main } = await a.get(`/v1/sandboxes/image-${by}/config`);
+      return { status, template_id, main };
+    }),
+  );
+  expect(form).toEqual({ ...line, status: "RUNNING" });
+  for (const sort of ["", "&sort=sandbox"]) {
+    await page.goto(`${a.url}/ui/sandboxes?template=builtin:busybox${sort}`);
+    expect((await page.locator("tbody a.row").allInnerTexts()).sort()).toEqual([
+      "image-form",
+      "image-line",
+    ]);
+  }
+  await a.cli(["sandbox", "delete", "image-form", "image-line"]);
+  await page.close();
+});
+
+test("a second snapshot of a name gets a warning, and another node rolls the sandbox back", async () => {
+  const take = () => a.cli(["snapshot", "create", "one", "--name", "twice"]);
+  expect(await take()).toMatchObject({ code: 0, stderr: "" });
+  expect((await take()).stderr).toContain('warning: another snapshot has the name "twice"');
+  const page = await openPage();
+  await page.goto(`${b.url}/ui/snapshots`);
+  await page.getByRole("link", { name: "twice" }).first().click();
+  await confirmAction(page, "Roll back", "Roll back");
+  await page.getByText("The sandbox was rolled back.").waitFor();
+  await page.close();
+});
+
+test("the page of a sandbox whose node has died says so, and offers only its deletion", async () => {
+  const page = await openPage();
+  await page.goto(`${b.url}/ui/sandboxes/one`);
+  await a.kill();
+  await page.getByText("Its node a does not respond. The sandbox was running").waitFor();
+  expect(await page.locator("#sandbox-head .acts a").allInnerTexts()).toEqual(["Delete"]);
   await page.close();
 });

@@ -6,7 +6,6 @@ import {
   MAX_FORKS,
   type NodeFact,
   type SandboxInfo,
-  assertBootConfirmed,
   assertMovable,
   assertNodeCapability,
   assertResumable,
@@ -59,9 +58,7 @@ export const SANDBOX: SubjectKind<SandboxInfo> = {
   mayChange: (box, { caller }) => mayWorkIn(caller, box),
 };
 
-/** A project's visitor may see no nodes. */
-const listNodes = ({ services }: Visitor): readonly NodeFact[] =>
-  unlessRefused(() => services.nodes.list()) ?? [];
+const listNodes = ({ services }: Visitor): readonly NodeFact[] => services.nodes.list();
 
 const findNode = (box: SandboxInfo, visitor: Visitor): NodeFact | undefined =>
   listNodes(visitor).find(({ node_id }) => node_id === box.node_id);
@@ -77,7 +74,7 @@ const findDeletion = (box: SandboxInfo): string | undefined =>
  * @param assert the daemon's rule for that operation
  * @param capability what the operation needs of the node's driver
  */
-export function findSandboxObstacle(
+function findSandboxObstacle(
   box: SandboxInfo,
   visitor: Visitor,
   assert: (box: SandboxInfo) => void,
@@ -173,9 +170,7 @@ const start: Action<SandboxInfo> = {
   route: "POST /v1/sandboxes/{id}/start",
   label: "Start",
   tone: "primary",
-  findObstacle: (box, visitor) =>
-    findProcessObstacle(box, visitor, assertStartable, "restart") ??
-    findRefusal(() => assertBootConfirmed(box)),
+  findObstacle: (box, visitor) => findProcessObstacle(box, visitor, assertStartable, "restart"),
   describe: (box) =>
     box.status === "RUNNING"
       ? { title: `Start the command of ${sandboxName(box)}?` }

@@ -9,7 +9,9 @@ const END = "2030-01-01T00:00:00.000Z";
 
 function createSite(change: Partial<SandboxInfo> = {}) {
   const project = { name: "acme", created_at: END, created_by: "socket", max_paused_s: 86_400 };
-  const site = createUiApp("full", undefined, () => ({ projects: { list: () => [project] } }));
+  const site = createUiApp("full", undefined, () => ({
+    projects: { list: () => [project], get: () => project },
+  }));
   Object.assign(site.service.sandboxes[0]!, change);
   return site;
 }
@@ -24,9 +26,9 @@ test("the timeout's form preselects no time, and changes nothing without a choic
   const form = await openForm(app, `${SANDBOX}/timeout`);
   expect(form.markup.match(/<option value="\w*" selected/g)).toEqual(['<option value="" selected']);
   expect(form.markup).toContain("templatecenter sandbox timeout sb-4c1f TIMEOUT<");
-  expect((await form.send({ time: "" })).status).toBe(422);
+  expect((await form.send({ timeout_s: "" })).status).toBe(400);
   expect(service.calls).toEqual([]);
-  await form.send({ time: "4h" });
+  await form.send({ timeout_s: "4h" });
   expect(service.calls[0]?.argument).toEqual({ id: "sb-4c1f", timeout_s: 14_400 });
 });
 

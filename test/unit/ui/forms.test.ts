@@ -1,8 +1,7 @@
 /** Sends forms to the page, and checks what the services get. */
 import { expect, test } from "vitest";
 import { splitCommand } from "../../../src/ui/models/command-words.ts";
-import { toCommand, FORMATS, exactSize } from "../../../src/ui/models/inputs.ts";
-import { runInputs, runOptions } from "../../../src/ui/models/run-form.ts";
+import { FORMATS, exactSize } from "../../../src/ui/models/inputs.ts";
 import { createUiApp, tplId } from "../../support/ui-site.ts";
 
 async function send(path: string, fields: Record<string, string>) {
@@ -22,7 +21,7 @@ async function send(path: string, fields: Record<string, string>) {
 const OPTIONS = {
   template_id: tplId("a"),
   cpus: "2",
-  memory: "1Gi",
+  memory: "512",
   sleep_after_s: "5m",
   volumes: "data:/data:ro\r\ncache:/cache",
   "limits.disk_bytes_per_s": "50Mi",
@@ -34,7 +33,7 @@ test("the start form sends its options, and leaves out the blank ones", async ()
     {
       template_id: tplId("a"),
       cpus: "2",
-      memory: "1Gi",
+      memory: "512Mi",
       sleep_after_s: 300,
       volumes: [
         { name: "data", path: "/data", read_only: true },
@@ -46,31 +45,28 @@ test("the start form sends its options, and leaves out the blank ones", async ()
 });
 
 test("the start form shows every error at its input, and starts nothing", async () => {
-  const wrong = { timeout_s: "soon", env: "A", volumes: "data:/proc", "limits.disk_iops": "1" };
+  const wrong = { timeout_s: "soon", env: "A", volumes: "data:/d:x", "limits.disk_iops": "a" };
   const { status, text, requests } = await send("/ui/run", wrong);
-  expect([status, requests]).toEqual([422, []]);
+  expect([status, requests]).toEqual([400, []]);
   const marked = [...text.matchAll(/id="e-([\w-]+)"/g)].map(([, name]) => name);
   expect(marked).toEqual(["template_id", "timeout_s", "env", "volumes", "limits-disk_iops"]);
 });
 
-test("a form names the equal command, with the options before the image", () => {
-  const inputs = [...runInputs([], []), ...Object.values(runOptions([])).flat()];
-  const values = {
-    template_id: "web",
-    "main.command": "echo 'a b'",
-    env: "A=b c\nD=e",
-    public_ports: "on",
-  };
-  expect(toCommand("run", inputs, values)).toBe(
-    "run --env 'A=b c' --env D=e --public-ports web echo 'a b'",
-  );
-  expect(toCommand("run", inputs, {})).toBe("run IMAGE_OR_TEMPLATE");
+test.each([
+  [{ template_id: tplId("a"), memory: "512" }, `sandbox run ${tplId("a")} --memory 512Mi`],
+  [{}, "run -d -i -P IMAGE_OR_TEMPLATE"],
+  [{ template_id: "debian:13", "main.command": "ls -l" }, "run -d -P debian:13 ls -l"],
+  [
+    { template_id: tplId("a"), "main.command": "ls", volumes: "data:/data:share" },
+    `run -d --volume data:/data:share ${tplId("a")} ls`,
+  ],
+])("the start form with %j is the same as %s", async (fields, command) => {
+  expect((await send("/ui/preview/run", fields)).text).toContain(`>templatecenter ${command}<`);
 });
 
-test("the start form sends a command, HTTP rules and a private network", async () => {
+test("the start form sends HTTP rules and a private network", async () => {
   const { requests } = await send("/ui/run", {
     template_id: tplId("a"),
-    "main.command": "sh -c 'echo $HOME'",
     networks: "shop",
     "egress.secrets": "KEY",
     "egress.rules": "allow GET api.example.com\ndeny *",
@@ -78,7 +74,6 @@ test("the start form sends a command, HTTP rules and a private network", async (
   expect(requests).toEqual([
     {
       template_id: tplId("a"),
-      main: { command: ["sh", "-c", "echo $HOME"] },
       networks: [{ name: "shop" }],
       egress: {
         secrets: [{ name: "KEY" }],
@@ -91,7 +86,7 @@ test("the start form sends a command, HTTP rules and a private network", async (
 test("the start form refuses a mistyped rule, and a command that needs a shell", async () => {
   const wrong = { "main.command": "make && make test", "egress.rules": "deny x.test\ndeny POST" };
   const { status, text, requests } = await send("/ui/run", { template_id: tplId("a"), ...wrong });
-  expect([status, requests]).toEqual([422, []]);
+  expect([status, requests]).toEqual([400, []]);
   expect(text).toMatch(/id="e-main-command">has &amp;, which needs a shell/);
   expect(text).toMatch(/id="e-egress-rules">rule 2 /);
 });
@@ -119,18 +114,18 @@ test.each([0, 1, 12_345, 2 ** 20, 3 * 2 ** 39])("a limit of %d bytes survives an
 test("a resize sends only what was typed, and a wrong size gets the form again", async () => {
   const path = "/ui/sandboxes/sb-4c1f/resize";
   const { requests } = await send(path, { cpus: "", memory: "1Gi" });
-  expect(requests).toEqual([{ id: "sb-4c1f", request: { memory: "1Gi" } }]);
+  expect(requests).toEqual([{ id: "sb-4c1f", request: { memory: "1024Mi" } }]);
   const wrong = await send(path, { memory: "much" });
-  expect([wrong.status, wrong.requests]).toEqual([422, []]);
-  expect(wrong.text).toContain("must be a size");
+  expect([wrong.status, wrong.requests]).toEqual([400, []]);
+  expect(wrong.text).toContain("must be MiB, or a size");
 });
 
 test("selected sandboxes move to the chosen node, also if one of them is gone", async () => {
-  const fields = { ids: "sb-gone sb-4c1f", node: "node-c" };
+  const fields = { id: "sb-gone sb-4c1f", node: "node-c" };
   const { status, text, requests } = await send("/ui/selected/sandboxes/move", fields);
   expect(requests).toContainEqual({ id: "sb-4c1f", node: "node-c" });
   expect(status).toBe(409);
-  expect(text).toContain('name="ids" value="sb-gone"');
+  expect(text).toMatch(/name="id"\s+value="sb-gone"/);
 });
 
 test("a new template can be on demand", async () => {

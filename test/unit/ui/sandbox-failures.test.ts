@@ -3,7 +3,7 @@ import type { SandboxEnd, SandboxInfo } from "../../../src/domain/index.ts";
 import { findFailure, shownStatus } from "../../../src/ui/models/sandbox-failures.ts";
 import { aSandbox } from "../../support/fake-http-service.ts";
 
-type End = Pick<SandboxEnd, "reason" | "exit_code" | "signal" | "detail" | "exceeded">;
+type End = Pick<SandboxEnd, "reason" | "exit_code" | "signal" | "detail" | "exceeded" | "by_stop">;
 const ended = (status: SandboxInfo["status"], end: End) =>
   aSandbox({ status, end: { ...end, at: "" } });
 
@@ -17,13 +17,16 @@ test.each<[SandboxInfo["status"], End, string]>([
   ["DELETED", { reason: "killed", exceeded: "disk_quota", detail: "too much" }, "too much"],
 ])("a sandbox that is %s with the end %j has failed", (status, end, cause) => {
   expect(findFailure(ended(status, end))).toBe(cause);
-  expect(shownStatus(ended(status, end))).toMatchObject({ word: "Failed", tone: "bad" });
+  expect(shownStatus(ended(status, end))).toMatchObject(
+    status === "DELETED" ? { word: "Deleted" } : { word: "Failed", tone: "bad" },
+  );
 });
 
 test.each<[SandboxInfo["status"], End]>([
   ["STOPPED", { reason: "exited", exit_code: 0 }],
   ["STOPPED", { reason: "exited", signal: 15 }],
   ["STOPPED", { reason: "exited", exit_code: 137 }],
+  ["STOPPED", { reason: "exited", signal: 3, by_stop: true }],
   ["STOPPED", { reason: "powered_off" }],
   ["DELETED", { reason: "timed_out" }],
   ["DELETED", { reason: "killed" }],

@@ -10,15 +10,12 @@ import {
   sandboxSentence,
   decodeText,
 } from "../../../src/ui/models/sandboxes.ts";
-import { findObstacle } from "../../../src/ui/models/sandbox-obstacles.ts";
 import type { NetworkRecord } from "../../../src/domain/index.ts";
 import { takeListPage } from "../../../src/ui/models/paging.ts";
 import { networksPage } from "../../../src/ui/pages/networks.ts";
-import { sandboxesPage } from "../../../src/ui/pages/sandboxes.ts";
 import { aSandbox, aNode } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
 import { createUiApp } from "../../support/ui-site.ts";
-import { readSorting } from "../../../src/ui/models/sorting.ts";
 
 const HTML = { headers: { accept: "text/html" } };
 const NOW = Date.parse("2026-01-02T03:00:00Z");
@@ -153,24 +150,11 @@ describe("pages about a sandbox", () => {
   });
   test("name nodes that are silent, and return 404 for an unknown sandbox", async () => {
     const unanswered = [{ node_id: "node-x", reason: "no response within 3 s" }];
-    const list = sandboxesPage({
-      page: { items: [], unanswered },
-      query: readSandboxQuery(
-        () => undefined,
-        (name) => name,
-      ),
-      rows: {
-        names: { sandbox: String, template: String },
-        mayEnter: () => true,
-        use: new Map(),
-        nodes: [],
-        visit: { url: "http://localhost/", needsToken: false, nodeId: "node-a" },
-        now: NOW,
-      },
-      path: "/ui/sandboxes",
-      sorting: readSorting("/ui/sandboxes", {}),
-    });
-    expect(String(await list)).toContain("No response from node-x: no response within 3 s.");
+    const { app } = createUiApp("full", undefined, () => ({
+      sandboxes: { list: async () => ({ items: [], unanswered }) },
+    }));
+    const { text } = await textOfPage("/ui/sandboxes", app);
+    expect(text).toContain("No response from node-x: no response within 3 s.");
     expect((await textOfPage("/ui/sandboxes/none")).status).toBe(404);
   });
   test("ask for a sign-in where tokens exist, and show nothing from inside", async () => {
@@ -189,18 +173,27 @@ describe("pages about a sandbox", () => {
     const form = await openForm(app, "/ui/sandboxes/sb-4c1f/pause");
     expect(form.markup).toContain("templatecenter sandbox pause sb-4c1f");
     expect((await form.send({ csrf_token: "wrong" })).status).toBe(403);
-    expect((await form.send()).headers.get("location")).toContain("notice=sandbox-paused");
+    expect((await form.send()).headers.get("location")).toBe("/ui/sandboxes/sb-4c1f");
     expect(service.calls.map(({ name }) => name)).toEqual(["pauseSandbox"]);
     const plain = { method: "POST", body: "{}", headers: { "content-type": "application/json" } };
     expect((await app.request("/ui/sandboxes/sb-4c1f/connect", plain)).status).toBe(403);
   });
 });
 
+test("the page of requests, whose route is audited, is not read again in updates", async () => {
+  const { app } = createUiApp();
+  const isLive = async (path: string) =>
+    /<main[^>]*data-live/.test(await (await app.request(path)).text());
+  expect(await isLive("/ui/sandboxes/sb-4c1f")).toBe(true);
+  expect((await app.request("/ui/sandboxes/sb-4c1f/requests")).status).toBe(200);
+  expect(await isLive("/ui/sandboxes/sb-4c1f/requests")).toBe(false);
+});
+
 describe("the actions on a sandbox", () => {
   test.each([
     ["RUNNING", ["snapshot", "pause", "stop", "timeout", "fork", "delete"]],
-    ["PAUSED", ["resume", "delete"]],
-    ["STARTING", ["delete"]],
+    ["PAUSED", ["resume", "timeout", "delete"]],
+    ["STARTING", ["timeout", "delete"]],
     ["STOPPED", ["start", "delete"]],
     ["DELETED", []],
   ] as const)("are offered by its state: %s", async (status, names) => {
@@ -214,9 +207,9 @@ describe("the actions on a sandbox", () => {
   });
 
   test.each([
-    ["fork", "A sandbox with volumes allows no forks", { volumes: [{ name: "d", path: "/d" }] }],
+    ["fork", "has volumes (d), so it allows no forks", { volumes: [{ name: "d", path: "/d" }] }],
     ["snapshot", "allows no snapshots", { volumes: [{ name: "d", path: "/d" }] }],
-    ["move", "It ends with its client", { delete_when: "detached" }],
+    ["move", "it ends with its client", { delete_when: "detached" }],
   ])("are not offered where they are impossible: %s", async (name, reason, fields) => {
     const { app, service } = createUiApp();
     const path = `/ui/sandboxes/sb-4c1f/${name}`;
@@ -239,20 +232,29 @@ describe("the actions on a sandbox", () => {
     expect(JSON.stringify(service.calls).includes('"boot":true')).toBe(boots);
   });
 
-  test("depend on the driver of its node, and a move on other nodes", () => {
+  test("depend on the driver of its node, and a move on other nodes", async () => {
     const node = aNode({ driver: "exec", driver_capabilities: ["fork", "move"] });
-    const find = (action: string) =>
-      findObstacle(action, aSandbox({ node_id: node.node_id }), [node]);
-    expect(find("pause")).toBe(`The driver exec of ${node.node_id} cannot pause sandboxes.`);
-    expect(find("move")).toBe("There is no other node.");
-    expect([find("fork"), find("delete")]).toEqual([undefined, undefined]);
+    const { app, service } = createUiApp("full", undefined, () => ({
+      nodes: { list: () => [node] },
+    }));
+    Object.assign(service.sandboxes[0]!, { node_id: node.node_id });
+    const read = async (name: string) =>
+      (await app.request(`/ui/sandboxes/sb-4c1f/${name}`)).text();
+    expect(await read("pause")).toContain(`driver exec of node ${node.node_id} cannot pause`);
+    expect(await read("move")).toContain("there is no other node");
+    for (const name of ["fork", "delete"]) expect(await read(name)).toContain('id="send"');
   });
 
-  test("show their notice on the page that they lead to", async () => {
-    const { app } = createUiApp();
-    const sent = await (await openForm(app, "/ui/sandboxes/sb-4c1f/pause")).send();
-    const text = await (await app.request(sent.headers.get("location") ?? "")).text();
-    expect(text).toContain("The sandbox is paused. It takes no memory");
+  test("are not offered while its project is suspended", async () => {
+    const suspended = { at: "2026-01-02T02:00:00Z", by: "socket" };
+    const project = { name: "acme", created_at: suspended.at, created_by: "socket", suspended };
+    const { app, service } = createUiApp("full", undefined, () => ({
+      projects: { get: () => project },
+    }));
+    Object.assign(service.sandboxes[0]!, { project: "acme", status: "PAUSED" });
+    const text = await (await app.request("/ui/sandboxes/sb-4c1f/resume")).text();
+    expect(text).toContain("acme is suspended");
+    expect(text).not.toContain('id="send"');
   });
 });
 

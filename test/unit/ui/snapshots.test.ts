@@ -1,9 +1,8 @@
 /** Tests the pages and forms for snapshots of running sandboxes. */
-import { Hono } from "hono";
-import { describe, expect, test, vi } from "vitest";
-import { AppError, lineage } from "../../../src/domain/index.ts";
+import { describe, expect, test } from "vitest";
+import { lineage } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";
-import { deletionPlan, readSnapshotQuery, buildTrees } from "../../../src/ui/models/snapshots.ts";
+import { readSnapshotQuery, buildTrees } from "../../../src/ui/models/snapshots.ts";
 import { realClock } from "../../../src/system/clock.ts";
 import { realRandom } from "../../../src/system/random.ts";
 import { aRef, withMethods } from "../../support/fake-http-service.ts";
@@ -79,6 +78,7 @@ describe("one snapshot", () => {
   test("shows its origin, its users, and the tree of its relatives", async () => {
     const markup = await fetchPage(`/ui/snapshots/${SNAP}`);
     expect(markup).toContain(`id="refs-${SNAP}"`);
+    expect(markup).toContain('href="/ui/sandboxes/sb-4c1f"');
     const tree = /<section class="lineage"[\s\S]*?<\/section>/.exec(markup)?.[0] ?? "";
     expect(tree).toContain(`href="/ui/templates/${tplId("a")}"`);
     expect(tree).toMatch(/<b aria-current="true">before-upgrade<\/b>[\s\S]*<ul>[\s\S]*too-large/);
@@ -122,78 +122,58 @@ describe("the forms", () => {
   test("take a snapshot of a sandbox, once", async () => {
     const found = await done("/ui/sandboxes/sb-4c1f/snapshot", { display_name: " v1 " });
     expect(found.calls).toEqual([["createSnapshot", { sandboxId: "sb-4c1f", display_name: "v1" }]]);
-    expect(found.location).toBe("/ui/snapshots/snap-1?notice=snapshot-taken");
+    expect(found.location).toBe("/ui/snapshots/snap-1");
   });
   test("roll the sandbox back to it", async () => {
     const found = await done(`/ui/snapshots/${SNAP}/rollback`);
     expect(found.calls).toEqual([["rollbackSandbox", { sandboxId: "sb-4c1f", snapshot_id: SNAP }]]);
-    expect(found.location).toBe(`/ui/snapshots/${SNAP}?notice=sandbox-rolled-back`);
+    expect(found.location).toBe(`/ui/snapshots/${SNAP}`);
   });
   test("deliver it to the selected nodes, or to all", async () => {
     const path = `/ui/snapshots/${SNAP}/deliver`;
     const page = await fetchPage(path);
-    expect(page).toMatch(/name="to-all"/);
-    expect(page).toMatch(/name="to-node-node-a"/);
-    const one = await done(path, { "to-node-node-a": "on" });
+    expect(page).toMatch(/name="nodes"\s+value="ALL"/);
+    expect(page).toMatch(/name="nodes"\s+value="node-a"/);
+    const one = await done(path, { nodes: "node-a" });
     expect(one.calls).toEqual([["deliverSnapshot", { id: SNAP, nodes: ["node-a"] }]]);
-    expect(one.location).toBe(`/ui/snapshots/${SNAP}?notice=snapshot-delivered`);
-    const all = await done(path, { "to-all": "on", "to-node-node-a": "on" });
+    expect(one.location).toBe(`/ui/snapshots/${SNAP}`);
+    const all = await done(path, { nodes: "ALL\nnode-a" });
     expect(all.calls).toEqual([["deliverSnapshot", { id: SNAP, nodes: "ALL" }]]);
     const { app, service } = createUiApp();
     const none = await (await openForm(app, path)).send();
     expect(none.status).toBe(400);
     expect(service.calls).toEqual([]);
-    expect(await fetchPage(`/ui/snapshots/${FAILED_SNAP}/deliver`)).toContain("failed, not ready");
+    expect(await fetchPage(`/ui/snapshots/${FAILED_SNAP}/deliver`)).toContain("FAILED, not READY");
   });
   test("delete it, after naming what depends on it", async () => {
     const page = await fetchPage(`/ui/snapshots/${SNAP}/delete`);
     expect(page).toContain("2 snapshots made after it stay");
     const found = await done(`/ui/snapshots/${SNAP}/delete`);
     expect(found.calls).toEqual([["deleteSnapshot", { id: SNAP }]]);
-    expect(found.location).toBe("/ui/snapshots?notice=snapshot-deleted");
+    expect(found.location).toBe("/ui/snapshots");
   });
   test("have no button for an impossible action", async () => {
     const { app, service } = createUiApp();
     service.refs.push(aRef({ snapshot_id: SNAP, sandbox_id: "sb-9" }));
     const used = await (await app.request(`/ui/snapshots/${SNAP}/delete`, HTML)).text();
-    expect(used).toContain("In use by 1 sandbox: sb-9.");
+    expect(used).toContain("in use by 1 sandbox: active runtime ref of sb-9.");
     expect(used).not.toContain('method="post"');
     const gone = await fetchPage("/ui/snapshots/snap-00000000000000000000000c/rollback");
-    expect(gone).toContain("Sandbox sb-gone is no longer running.");
-    expect(await fetchPage(`/ui/snapshots/${FAILED_SNAP}/rollback`)).toContain("failed, not ready");
+    expect(gone).toContain("Its sandbox was deleted");
+    expect(await fetchPage(`/ui/snapshots/${FAILED_SNAP}/rollback`)).toContain("FAILED, not READY");
   });
-  test("name nodes that did not respond", () => {
-    const { services } = createUiApp().service;
-    const refs = { items: [], count: 0, unanswered: [{ node_id: "n9", reason: "away" }] };
-    const names = { sandbox: String, template: String };
-    expect(deletionPlan(services.snapshots.get("snap-1"), refs, [], names).effects.at(-1)).toMatch(
-      /^No response from n9/,
-    );
+  test.each(["PAUSED", "STOPPED"])("offer no rollback of a %s sandbox", async (status) => {
+    const { app, service } = createUiApp();
+    const path = `/ui/snapshots/${SNAP}`;
+    const read = async (address: string) => (await app.request(address, HTML)).text();
+    expect(await read(path)).toContain(`href="${path}/rollback"`);
+    Object.assign(service.sandboxes[0]!, { status });
+    expect(await read(path)).not.toContain(`href="${path}/rollback"`);
+    expect(await read(`${path}/rollback`)).toContain(`is ${status}, not RUNNING`);
   });
-  test("redirect when the operation takes long, and log how it ended", async () => {
-    const { service } = createUiApp();
-    let fail: (error: Error) => void = () => undefined;
-    const warn = vi.fn();
-    const services = withMethods(service.services, {
-      snapshots: { create: () => new Promise((_resolve, reject) => (fail = reject)) },
-    });
-    const ui = createUi({
-      ...sandboxDeps({ services }),
-      services,
-      signIns: openToAll,
-      bundleFiles,
-      version: "1",
-      clock: { ...realClock, after: (_ms, run) => (queueMicrotask(run), { cancel: () => 0 }) },
-      random: realRandom,
-      log: { ...silentLog, warn },
-    });
-    const app = new Hono().route("/ui", ui);
-    const opened = await openForm(app, "/ui/sandboxes/sb-4c1f/snapshot");
-    const response = await opened.send();
-    expect(response.headers.get("location")).toBe(
-      "/ui/snapshots?sandbox_id=sb-4c1f&notice=snapshot-goes-on",
-    );
-    fail(new AppError("snapshot_failed", "the guest did not stop"));
-    await expect.poll(() => warn).toHaveBeenCalledOnce();
+  test("warn of a name that another snapshot has", async () => {
+    const path = "/ui/sandboxes/sb-4c1f/snapshot?display_name=";
+    expect(await fetchPage(`${path}before-upgrade`)).toContain("another snapshot has the name");
+    expect(await fetchPage(`${path}new`)).not.toContain("another snapshot has the name");
   });
 });

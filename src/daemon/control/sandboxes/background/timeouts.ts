@@ -4,7 +4,6 @@
  * A use moves no timer: when the timer of an idle timeout fires, it is set again for the time left.
  */
 import {
-  AppError,
   assertTimeoutAllowed,
   durationText,
   endAfter,

@@ -2,7 +2,6 @@
 import {
   AppError,
   UNCONFIRMED_BOOT,
-  assertBootConfirmed,
   assertCapability,
   assertNoDurableSharing,
   assertTimeoutAllowed,
