@@ -1,5 +1,7 @@
 import type { ClusterView, Overview, TemplateInfo } from "../../domain/index.ts";
-import { html, type Html } from "../frame/html.ts";
+import { RUN_ACTIONS } from "../actions/run.ts";
+import { pageHead } from "../frame/bits.ts";
+import { html, join, type Html } from "../frame/html.ts";
 import type { JobNameLookup } from "../fragments/job-row.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { healthStrip } from "../fragments/health-strip.ts";
@@ -16,19 +18,16 @@ export const overviewPage = (
   recent: readonly TemplateInfo[],
   visitor: Visitor,
   getName: JobNameLookup,
-  now: number,
 ): Html =>
-  html`<div class="head">
-      <div>
-        <h1>Overview</h1>
-        <p class="lead">${overview.node.node_id}. ${nodeSentence(overview.node)}</p>
-      </div>
-      <div class="acts">
-        <a class="btn primary" href="/ui/run">New sandbox</a
-        >${actionLink(JOB_ACTIONS.create, undefined, visitor, { look: "" })}
-      </div>
-    </div>
-    ${emulation}${tiles(overview)}${attentionList(overview, now)}${sandboxes}
+  html`${pageHead({
+      title: "Overview",
+      lead: `${overview.node.node_id}. ${nodeSentence(overview.node)}`,
+      actions: join([
+        actionLink(RUN_ACTIONS.create, undefined, visitor),
+        actionLink(JOB_ACTIONS.create, undefined, visitor, { look: "" }),
+      ]),
+    })}
+    ${emulation}${tiles(overview)}${attentionList(overview, visitor.now)}${sandboxes}
     <section>
       <h2>Nodes</h2>
       ${nodes}
@@ -36,6 +35,6 @@ export const overviewPage = (
     ${graphsPlaceholder({})}
     <section>
       <h2>Cluster</h2>
-      ${healthStrip(cluster, now)}
+      ${healthStrip(cluster, visitor.now)}
     </section>
-    ${activeJobs(overview.active_jobs, getName, now)}${recentTemplates(recent, visitor)}`;
+    ${activeJobs(overview.active_jobs, getName, visitor.now)}${recentTemplates(recent, visitor)}`;

@@ -41,7 +41,6 @@ export async function showOverview(ui: Ui, c: UiContext): Promise<Response> {
       recent,
       c.get("visitor"),
       nameOfJob(services),
-      ui.clock.now(),
     ),
   });
 }

@@ -300,7 +300,7 @@ describe("the page", () => {
     expect(page.text).toContain('data-role="use"');
     expect((await open(`/ui/templates/${TPL}/run`, cookie)).text).toMatch(/<button type="submit"/);
     const protect = await open(`/ui/templates/${TPL}/protect`, cookie);
-    expect(protect.text).toContain("This needs the role write, and use has the role use.");
+    expect(protect.text).toContain("token:use has the role use, which does not allow this");
     expect(protect.text).not.toMatch(/<button type="submit"/);
     const sent = await fetch(`${server.url}/ui/templates/${TPL}/protect`, {
       method: "POST",
