@@ -6,7 +6,6 @@ import { graphs } from "../fragments/graphs.ts";
 import { html } from "../frame/html.ts";
 import { type GraphSubject } from "../models/graphs.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { callApi } from "./sandbox-calls.ts";
 
 async function readHistory(
   ui: Ui,
@@ -16,8 +15,9 @@ async function readHistory(
 ): Promise<History> {
   const { sandbox, node, project } = subject;
   if (sandbox === undefined) return ui.services.history.read({ range, node, project });
-  const response = await callApi(ui, c, sandbox, { path: `/history?range=${range}` });
-  return (await response.json()) as History;
+  return c
+    .get("visitor")
+    .call({ route: "GET /v1/sandboxes/{id}/history", params: { id: sandbox }, query: { range } });
 }
 
 export function registerHistory(app: Hono<UiEnv>, ui: Ui): void {
