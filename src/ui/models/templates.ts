@@ -1,11 +1,6 @@
 /** Names and short texts of templates. Pure. */
 import { shortenImage, toImageTitle } from "../../domain/core.ts";
-import {
-  type NodeFact,
-  type SleepSetting,
-  type TemplateInfo,
-  durationText,
-} from "../../domain/index.ts";
+import { type SleepSetting, type TemplateInfo, durationText } from "../../domain/index.ts";
 
 /** Returns the name, or else the image without its digest, or else the id. */
 export const templateName = (
