@@ -85,6 +85,8 @@ export interface Routes {
       query?: {
         /** also cancels its running jobs, and gives up its tags */
         force?: boolean | undefined;
+        /** tags to give up, separated by commas; any other tag prevents the deletion */
+        tags?: string | undefined;
       };
     };
     response: {
@@ -1118,7 +1120,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
         path: string;
         /** returns a tar archive, whose names begin with the path's last part */
         archive?: boolean | undefined;
@@ -1132,7 +1134,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
         path: string;
         /** the body is a tar archive, plain or gzipped, and the path a folder */
         archive?: boolean | undefined;
@@ -1157,7 +1159,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
         path: string;
       };
     };
@@ -1170,7 +1172,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
         path: string;
       };
     };
@@ -1183,7 +1185,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
         path: string;
       };
     };
@@ -1218,7 +1220,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
         path: string;
         /** also watches all subfolders */
         recursive?: boolean | undefined;
@@ -2501,6 +2503,8 @@ export type AccessTokenList = {
   }>;
   /** requests over TCP need a token, also for reading; true once the first token has been created */
   required: boolean;
+  /** this node also accepts the tokens of api_token_file, which have the role admin */
+  has_token_file?: boolean;
 };
 
 export type AcquireRuntimeRefRequest = {
@@ -3371,6 +3375,8 @@ export type ChangedEgress = {
     exit_code?: number;
     /** the signal that killed the sandbox's command */
     signal?: number;
+    /** a stop of the sandbox has sent that signal */
+    by_stop?: boolean;
     detail?: string;
     /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
     exceeded?: string;
@@ -3391,6 +3397,8 @@ export type ChangedEgress = {
       exit_code?: number;
       /** the signal that killed the sandbox's command */
       signal?: number;
+      /** a stop of the sandbox has sent that signal */
+      by_stop?: boolean;
       detail?: string;
       /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
       exceeded?: string;
@@ -5364,7 +5372,7 @@ export type LossReport = {
 };
 
 export type MakeFolderRequest = {
-  /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+  /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
   path: string;
   /** owner of new files and folders; root by default. Existing ones keep their owners */
   user?: string | undefined;
@@ -6003,6 +6011,7 @@ export type ProjectQuota = {
     cpus: number;
     disk_bytes: number;
     starts_per_minute: number;
+    networks?: number;
   };
   /** disk_bytes divided by kind; any remainder is reserved for operations in progress */
   disk: {
@@ -6133,9 +6142,9 @@ export type RemovedImage = {
 };
 
 export type RenameFileRequest = {
-  /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+  /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
   from: string;
-  /** absolute, or relative to the working folder of commands; ~ is the home of their user */
+  /** absolute, or relative to the working folder of commands; ~ is the home of their user. A byte that is not UTF-8 is U+FFFD, NUL and two upper-case hexadecimal digits */
   to: string;
   /** owner of new files and folders; root by default. Existing ones keep their owners */
   user?: string | undefined;
@@ -7876,6 +7885,8 @@ export type Sandbox = {
     exit_code?: number;
     /** the signal that killed the sandbox's command */
     signal?: number;
+    /** a stop of the sandbox has sent that signal */
+    by_stop?: boolean;
     detail?: string;
     /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
     exceeded?: string;
@@ -7896,6 +7907,8 @@ export type Sandbox = {
       exit_code?: number;
       /** the signal that killed the sandbox's command */
       signal?: number;
+      /** a stop of the sandbox has sent that signal */
+      by_stop?: boolean;
       detail?: string;
       /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
       exceeded?: string;
@@ -8267,6 +8280,7 @@ export type SandboxConfig = {
 };
 
 export type SandboxFile = {
+  /** as in `path` and `target`, a byte that is not UTF-8 is U+FFFD, NUL and two hexadecimal digits */
   name: string;
   path: string;
   /** for a symbolic link: the type of its target */
@@ -8977,6 +8991,8 @@ export type SnapshotOperation = {
     node_id: string;
     reason: string;
   }>;
+  /** present if another snapshot has the new snapshot's name */
+  warning?: string;
 };
 
 export type StartProcessRequest = {
