@@ -81,7 +81,7 @@ test("a visitor can make changes after signing in, and the browser stores no tok
     sameSite: "Strict",
   });
   await page.getByRole("button", { name: "Delete template" }).click();
-  await page.getByText("The template is being deleted.").waitFor();
+  await page.getByText("The template was deleted.").waitFor();
   await page.getByRole("link", { name: "Sign out" }).click();
   await page.getByRole("button", { name: "Sign out" }).click();
   await page.getByRole("heading", { name: "Sign in" }).waitFor();

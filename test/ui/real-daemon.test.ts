@@ -88,6 +88,13 @@ test("the page shows the template's compat, scans it again, and previews an upgr
   await page.getByLabel("Guest image").fill("9.0");
   await page.getByRole("button", { name: "Preview" }).click();
   await page.getByText("1 could start nowhere until they are made again.").waitFor();
+  // A real node has long versions, unlike the sample data.
+  await page.setViewportSize({ width: 360, height: 800 });
+  for (const path of ["", "/from-the-page", "/preview?agent=9"]) {
+    await page.goto(`${daemon.url}/ui/compat${path}`);
+    expect.soft(await page.evaluate("document.documentElement.scrollWidth"), path).toBe(360);
+  }
+  await page.setViewportSize({ width: 1280, height: 900 });
 });
 
 test("the page redoes only the template's memory, after saying on which nodes", async () => {

@@ -1,6 +1,6 @@
 /** Templates, tags and jobs on the page of a real daemon. */
 import { expect, test } from "vitest";
-import { confirmAction, followLink, pressButton } from "../support/page-forms.ts";
+import { confirmAction, fillForm, followLink, pressButton } from "../support/page-forms.ts";
 import { useOperatorSite } from "./operator-site.ts";
 
 const { site, build, text } = useOperatorSite();
@@ -11,13 +11,7 @@ const sameAs = () => expect.poll(() => text("#same-as code"));
 const offered = async () =>
   (await site.page.locator("main a.btn").allInnerTexts()).map((label) => label.trim());
 
-async function fill(texts: Readonly<Record<string, string>>): Promise<void> {
-  await site.page.locator("#action").waitFor();
-  await site.page.evaluate(
-    "document.querySelectorAll('#action details').forEach((e) => (e.open = true))",
-  );
-  for (const [label, value] of Object.entries(texts)) await input(label).fill(value);
-}
+const fill = (texts: Readonly<Record<string, string>>) => fillForm(site.page, texts);
 
 /** Sends the form, and returns the job that it has started, after its end. */
 async function submit(button: string) {

@@ -143,6 +143,13 @@ export const PLACEMENT_INPUTS: readonly RequestInput[] = [
   },
 ];
 
+export const ALL_INPUTS: readonly RequestInput[] = [
+  ...IMAGE_INPUTS,
+  ...REGISTRY_INPUTS,
+  ...GUEST_INPUTS,
+  ...PLACEMENT_INPUTS,
+];
+
 const isFields = (value: unknown): value is Fields =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
@@ -169,8 +176,7 @@ export function splitRequest(request: ImageRequest) {
     network_type === "tap" ? given : { ...given, ...(network_type && { network_type }) };
   const texts: Record<string, string> = {};
   const unfit = new Set<string>();
-  const inputs = [...IMAGE_INPUTS, ...REGISTRY_INPUTS, ...GUEST_INPUTS, ...PLACEMENT_INPUTS];
-  for (const { name, kind, write } of inputs as readonly RequestInput[]) {
+  for (const { name, kind, write } of ALL_INPUTS) {
     const value = takeField(structuredClone(kept), name.split("."));
     if (value === undefined) continue;
     const lines = (write?.(value as never) ?? [value].flat()).map(String);

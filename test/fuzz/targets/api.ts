@@ -18,7 +18,8 @@ import {
   normalizeFromImage,
   sandboxRequestSchema,
 } from "../../../src/domain/index.ts";
-import { FIELDS, parseForm } from "../../../src/ui/frame/form.ts";
+import { ALL_INPUTS, joinRequest, splitRequest } from "../../../src/ui/models/image-request.ts";
+import { readFields } from "../../../src/ui/models/inputs.ts";
 import { apiCalls } from "../../support/api-calls.ts";
 import { httpFixture } from "../../support/http-app.ts";
 import { driverFields } from "../../support/node-capabilities.ts";
@@ -161,7 +162,7 @@ const body = (samples: Parser["samples"], read: (text: string) => unknown): Pars
   refuses: codes("invalid_request"),
 });
 
-const FORM = "web|1Gi|name|user|secret|80, 81|80|/|sh -c 'a b'|A=b\nC=d|1|1Gi|a=b";
+const FORM = "web|1Gi|name|user|secret|80, 81|80|/|1000|1Gi|sh\n-c|a b|A=b\nC=d|a=b";
 const E2B_STEPS = ["RUN true root", "ENV A b", "WORKDIR /a", "USER b", "COPY a /b root 0755"]
   .map((line) => line.split(" "))
   .map(([type, ...args]) => ({ type, args, filesHash: "ab".repeat(32) }));
@@ -210,7 +211,8 @@ export const requests: Target = () => ({
   ),
   form: body([FORM], (text) => {
     const typed = text.split("|");
-    const read = parseForm(Object.fromEntries(FIELDS.map((name, at) => [name, typed[at] ?? ""])));
-    return "request" in read ? read : undefined;
+    const values = Object.fromEntries(ALL_INPUTS.map(({ name }, at) => [name, typed[at]]));
+    const request = JSON.stringify(joinRequest(readFields(ALL_INPUTS, values)));
+    return splitRequest(parseBody(request, createFromImageSchema));
   }),
 });
