@@ -2155,7 +2155,7 @@ export interface Routes {
         actor?: string | undefined;
         /** part of the action, such as DELETE or /v1/templates */
         action?: string | undefined;
-        /** part of the id of what was changed, or of the name that was typed */
+        /** part of the id or name of what was changed */
         subject?: string | undefined;
         /** part of the result: ok or an error code */
         result?: string | undefined;
@@ -2669,7 +2669,7 @@ export type AuditPage = {
     /** ok, or the error's code */
     result: string;
     request_id: string;
-    /** from: address of the caller; via: node that passed the request on; name: the subject as it was typed; … */
+    /** from: address of the caller; via: node that passed the request on; name: the subject's name, or the tag that was typed; … */
     details?: Record<string, unknown>;
     [field: string]: unknown;
   }>;

@@ -5,7 +5,7 @@ type Tokens = Pick<AccessTokenList, "items" | "has_token_file">;
 
 export const NO_ADMIN_WARNING =
   "no valid token has the role admin, so nobody can manage tokens, projects or nodes over " +
-  "TCP or on the page; `templatecenter token create --role admin` still works on a node's unix socket";
+  "TCP or on the page; a new admin token can then only be made through the unix socket of a node";
 
 const isAdmin = ({ role, state }: AccessTokenView): boolean =>
   role === "admin" && state === "active";

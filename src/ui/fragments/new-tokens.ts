@@ -12,7 +12,7 @@ import { reachWarning } from "../models/cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { sentence } from "../models/templates.ts";
 
-const ONCE = html`<p class="lead">Copy it now: it cannot be shown again.</p>`;
+const ONCE = html`<p>Copy it now: it cannot be shown again.</p>`;
 
 export const newAccessToken = (made: CreatedAccessToken, now: number): Html =>
   html`<div id="made">
@@ -25,7 +25,14 @@ export const newAccessToken = (made: CreatedAccessToken, now: number): Html =>
       ["Templates", made.templates?.join(", ")],
       ["Expires", made.expires_at === undefined ? "never" : timeAgo(made.expires_at, now)],
     ])}
-    <p class="next"><a class="btn" href="/ui/tokens">All tokens</a></p>
+    <p class="next">
+      ${
+        // The maker of the first token now has that token's role.
+        made.note !== undefined && made.role !== "admin"
+          ? html`<a class="btn" href="/ui/">Overview</a>`
+          : html`<a class="btn" href="/ui/tokens">All tokens</a>`
+      }
+    </p>
   </div>`;
 
 export function newJoinToken(view: ClusterView, made: CreatedToken, now: number): Html {

@@ -23,7 +23,7 @@ function accelerator(node: NodeFact): Html | string | undefined {
 }
 
 export const nodeFacts = (node: NodeFact, now: number): Html =>
-  html`<div class="card" id="node-facts">
+  html`<section class="card" id="node-facts">
     ${facts([
       ["Node", copyable(node.node_id)],
       ["Address", node.address === "" ? node.node_ip : copyable(node.address)],
@@ -39,7 +39,7 @@ export const nodeFacts = (node: NodeFact, now: number): Html =>
       ["Instance type", unusualType(node.instance_type)],
       ["Started", timeAgo(node.started_at, now)],
     ])}
-  </div>`;
+  </section>`;
 
 /** One row of the list of nodes. */
 export const nodeCard = (node: NodeFact, now: number): Html =>

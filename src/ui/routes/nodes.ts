@@ -30,22 +30,21 @@ export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
     });
   });
   app.get("/nodes/:id", async (c) => {
-    const node = services.nodes.get(c.req.param("id"));
-    const name = node.node_id === services.nodeId ? "self" : node.node_id;
-    const list = await loadSandboxList(ui, c, node.node_id);
     const visitor = c.get("visitor");
-    const cluster =
-      visitor.caller.project === undefined
-        ? {
-            contents: node.drained ? await services.cluster.contents(node.node_id) : undefined,
-            view: services.cluster.view(),
-          }
-        : undefined;
+    const isOperator = visitor.caller.project === undefined;
+    const { node_id: id, drained } = services.nodes.get(c.req.param("id"));
+    const [list, contents] = await Promise.all([
+      loadSandboxList(ui, c, id),
+      isOperator && drained ? services.cluster.contents(id) : undefined,
+    ]);
+    // Read again, because the node may have been found dead while it did not respond.
+    const node = services.nodes.get(id);
+    const cluster = isOperator ? { contents, view: services.cluster.view() } : undefined;
     return ui.show(c, {
       title: `${nodeStatus(node).word}: node ${node.node_id}`,
       tone: nodeStatus(node).tone,
       section: "nodes",
-      jsonUrl: `/v1/nodes/${name}`,
+      jsonUrl: `/v1/nodes/${id === services.nodeId ? "self" : id}`,
       command: commandLines.sandboxes(node.node_id),
       extras: ["graphScript"],
       body: nodePage(node, list, visitor, cluster),
