@@ -27,14 +27,63 @@ test("a project's limits are changed and lifted, and the project is deleted", as
   await followLink(page, "shop");
   await followLink(page, "Edit");
   await fillForm(page, { Processors: "", "Running sandboxes": "0" });
+  await page.getByText("project update shop --max-cpus none --max-sandboxes 0").waitFor();
   await pressButton(page, "Save project");
   await page.getByText("The project was saved.").waitFor();
   const saved = await daemon.get("/v1/projects/shop");
   expect(saved).toMatchObject({ max_disk_bytes: 12_345, max_sandboxes: 0 });
   expect(saved["max_cpus"] ?? null).toBeNull();
+  await confirmAction(page, "Suspend", "Suspend project");
+  await confirmAction(page, "Resume", "Resume project");
+  await page.getByText("The project was resumed.").waitFor();
   await confirmAction(page, "Delete", "Delete project");
   await page.getByText("The project was deleted.").waitFor();
   expect((await daemon.request("GET", "/v1/projects/shop")).status).toBe(404);
+});
+
+test("an edit that lifts a project's settings has a command that does the same", async () => {
+  const settings = {
+    max_memory_mib: 0,
+    max_paused_s: 60,
+    max_disk_iops: 500,
+    network: { allow_out: ["example.com"] },
+    private_addresses: ["10.0.0.0/8"],
+  };
+  for (const name of ["by-form", "by-command"])
+    await daemon.request("POST", "/v1/projects", { name, ...settings });
+  await page.goto(`${daemon.url}/ui/projects/by-form/edit`);
+  await page.getByLabel("Deny everything else").uncheck();
+  await fillForm(page, {
+    "Time paused": "",
+    "Disk requests": "",
+    "Allowed destinations": "",
+    "Denied destinations": "",
+    "Private addresses": "",
+  });
+  await page.getByText("--allow-address none").waitFor();
+  const command = (await text("#same-as code")).replace("by-form", "by-command");
+  await daemon.cli(command.split(" ").slice(1));
+  await pressButton(page, "Save project");
+  await page.getByText("The project was saved.").waitFor();
+  for (const name of ["by-form", "by-command"]) {
+    expect(await daemon.get(`/v1/projects/${name}`)).toMatchObject({
+      max_memory_mib: 0,
+      max_paused_s: null,
+      max_disk_iops: null,
+      network: null,
+      private_addresses: [],
+    });
+  }
+});
+
+test("usage names its period, and refuses only a project that has never existed", async () => {
+  await page.goto(`${daemon.url}/ui/usage?project=shop&from=2020-01-01&to=2020-01-31`);
+  expect(await text("main .lead")).toBe("Nothing was consumed from 2020-01-01 to 2020-01-31.");
+  const response = await page.goto(`${daemon.url}/ui/usage?project=shpo`);
+  site.problems.length = 0;
+  expect(response?.status()).toBe(404);
+  expect(await text("main .lead")).toBe('Project "shpo" not found.');
+  expect(await page.getByLabel("Project").inputValue()).toBe("shpo");
 });
 
 test("a template is shared, kept from projects again, and gets a default of sleep", async () => {
@@ -78,6 +127,12 @@ test("a webhook is created, tested with its secret, changed and deleted", async 
   await pressButton(page, "Save webhook");
   await page.getByText("The webhook was saved.").waitFor();
   expect(await daemon.get("/v1/webhooks/ci")).toMatchObject({ attempts: 3, events: ["sandbox.*"] });
+  await followLink(page, "Edit");
+  await fillForm(page, { Events: "" });
+  await page.getByText("webhook update ci --attempts 3 --event '*'").waitFor();
+  await pressButton(page, "Save webhook");
+  await page.getByText("The webhook was saved.").waitFor();
+  expect(await daemon.get("/v1/webhooks/ci")).toMatchObject({ events: ["*"] });
   await confirmAction(page, "Delete", "Delete webhook");
   await page.getByText("No webhooks yet").waitFor();
   receiver.close();

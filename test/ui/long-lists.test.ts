@@ -164,9 +164,11 @@ test("after a deletion, the list has the same search and page", async () => {
   const first = rows(page).first();
   await first.getByRole("link", { name: "Delete" }).click();
   await pressButton(page, "Delete volume");
-  await page.waitForURL("**/ui/volumes?notice=volume-deleted&text=n1&page=3");
+  await page.getByText("The volume was deleted.").waitFor();
+  expect(page.url()).toContain("/ui/volumes?text=n1&page=3");
   await first.getByRole("checkbox").check();
   await pressButton(page, "Delete selected");
-  await pressButton(page, "Delete 1 volume");
-  await page.waitForURL("**/ui/volumes?notice=selection-done&text=n1&page=3");
+  await pressButton(page, "Delete 1 selected row");
+  await page.getByText("Done for all that were selected.").waitFor();
+  expect(page.url()).toContain("/ui/volumes?text=n1&page=3");
 });

@@ -86,14 +86,16 @@ test("a project is created with limits, and a wrong limit keeps what was typed",
   await page.goto(`${daemon.url}/ui/new-project`);
   await fillForm(page, { Name: "acme", Memory: "much", "Time paused": "7d" });
   await pressButton(page, "Create project");
-  await page.getByRole("alert").getByText("must be a size").waitFor();
+  await page.getByRole("alert").getByText("must be MiB").waitFor();
   // The browser reports the status of the refused form.
   site.problems.length = 0;
-  await fillForm(page, { Memory: "2Gi", "Private addresses": "10.0.0.0/8" });
+  await fillForm(page, { Memory: "2048", Disk: "512", "Private addresses": "10.0.0.0/8" });
+  await page.getByText("project create acme --max-memory 2Gi --max-disk 512Mi").waitFor();
   await pressButton(page, "Create project");
   await page.getByText("The project was created.").waitFor();
   expect(await daemon.get("/v1/projects/acme")).toMatchObject({
     max_memory_mib: 2_048,
+    max_disk_bytes: 512 * 2 ** 20,
     max_paused_s: 604_800,
     private_addresses: ["10.0.0.0/8"],
   });

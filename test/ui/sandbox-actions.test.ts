@@ -134,7 +134,7 @@ test("a volume of another node is created, given to a new sandbox, moved and del
   await a.request("DELETE", "/v1/volumes/work-copy");
 
   await page.goto(`${b.url}/ui/volumes/work-data/delete`);
-  await page.getByText("In use by 1 sandbox").waitFor();
+  await page.getByText("has the volume work-data: delete that first").waitFor();
   await a.request("DELETE", "/v1/sandboxes/with-options");
   await page.goto(`${b.url}/ui/volumes/work-data`);
   await confirmAction(page, "Roll back", "Roll back");

@@ -24,6 +24,7 @@ import {
 import { createSubmissions, submissionKey } from "./submissions.ts";
 
 const AT_ONCE = 4;
+const CHANGED = "it has changed since the form was shown: send the form again to include it";
 
 interface Row {
   readonly key: string;
@@ -75,6 +76,7 @@ function describeRows(
   action: Action,
   rows: readonly Row[],
   values: InputValues,
+  isRetry = false,
 ): FormState {
   const visitor = c.get("visitor");
   const list = `/ui/${action.on.section}`;
@@ -90,7 +92,7 @@ function describeRows(
           type="hidden"
           name="id"
           value="${key}"
-        />${name}${obstacle && html`<p class="err">${sentence(obstacle)}</p>`}
+        />${obstacle && !isRetry && html`<input type="hidden" name="stays" value="${key}" />`}${name}${obstacle && html`<p class="err">${sentence(obstacle)}</p>`}
       </li>`,
   );
   const verb = `${action.label} ${count(rows.length, "selected row")}`;
@@ -131,8 +133,11 @@ export function registerSelections(app: Hono<UiEnv>, ui: Ui): void {
       const { rows, values, state } = await describe(c);
       if (rows.length === 0) throw new AppError("invalid_request", "nothing is selected");
       const visitor = c.get("visitor");
+      const staying = new Set(values["stays"]?.split("\n"));
       const runRow = async (row: Row): Promise<Row> => {
         if (row.obstacle !== undefined) return row;
+        // The visitor has agreed to a form which said that this row stays.
+        if (staying.has(row.key)) return { ...row, obstacle: CHANGED };
         const result = await catchRefusal(() =>
           runAction(action, row.subject, visitor, buildRequest(action, row, visitor, values)),
         );
@@ -155,7 +160,7 @@ export function registerSelections(app: Hono<UiEnv>, ui: Ui): void {
           meta: { hint: "Remove the reasons below, then send the form again." },
         },
       );
-      return showForm(ui, c, { ...describeRows(ui, c, action, failed, values), refusal });
+      return showForm(ui, c, { ...describeRows(ui, c, action, failed, values, true), refusal });
     });
   }
 }

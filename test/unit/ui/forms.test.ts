@@ -107,6 +107,16 @@ test.each(["a 'b", 'a "b', "a \\", "a | b", 'echo "$HOME"', "ls *"])(
   },
 );
 
+test.each([
+  ["memoryQuota", 512],
+  ["diskQuota", 512 * 2 ** 20],
+  ["volumeSize", 512 * 2 ** 30],
+  ["bytesPerSecond", 512],
+  ["seconds", 512],
+] as const)("a bare 512 as %s has the unit of its option", (format, value) => {
+  expect(FORMATS[format].read("512")).toBe(value);
+});
+
 test.each([0, 1, 12_345, 2 ** 20, 3 * 2 ** 39])("a limit of %d bytes survives an edit", (bytes) => {
   expect(FORMATS.diskQuota.read(exactSize(bytes))).toBe(bytes);
 });

@@ -11,8 +11,6 @@ import {
   decodeText,
 } from "../../../src/ui/models/sandboxes.ts";
 import type { NetworkRecord } from "../../../src/domain/index.ts";
-import { takeListPage } from "../../../src/ui/models/paging.ts";
-import { networksPage } from "../../../src/ui/pages/networks.ts";
 import { aSandbox, aNode } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
 import { createUiApp } from "../../support/ui-site.ts";
@@ -259,7 +257,7 @@ describe("the actions on a sandbox", () => {
 });
 
 test("the list of networks shows their options, and how members find names", async () => {
-  const member = { sandbox_id: "sb-1", created_at: "", node_id: "a", address: "10.9.0.2" };
+  const member = { sandbox_id: "sb-4c1f", created_at: "", node_id: "a", address: "10.9.0.2" };
   const network: NetworkRecord = {
     network_id: "net-1",
     name: "shop",
@@ -272,12 +270,8 @@ test("the list of networks shows their options, and how members find names", asy
     created_at: "2026-01-02T02:00:00Z",
     created_by: "socket",
   };
-  expect(
-    String(
-      await networksPage(
-        takeListPage([network], "/ui/networks", () => []),
-        NOW,
-      ),
-    ),
-  ).toMatch(/range 10.9.0.0\/24.*MTU 1400.*on a; eth1, names from/s);
+  const { app } = createUiApp("full", undefined, () => ({ networks: { list: () => [network] } }));
+  expect(await (await app.request("/ui/networks")).text()).toMatch(
+    /range 10.9.0.0\/24.*MTU 1400.*on a; eth1, names from/s,
+  );
 });
