@@ -70,8 +70,12 @@ test("a network shows the status of its sandboxes, and offers only what fits tha
   await send("POST", "/v1/sandboxes", { template_id: "web", networks: [{ name: "lab" }] });
   await expectRow("Running", ["Pause", "Fork"]);
   await confirmAction(page, "Pause", "Pause");
+  await page.getByText("The network was paused.").waitFor();
+  await page.goto("/ui/networks");
   await expectRow("Paused", ["Resume"]);
   await confirmAction(page, "Resume", "Resume");
+  await page.getByText("The network was resumed.").waitFor();
+  await page.goto("/ui/networks");
   await expectRow("Running", ["Pause", "Fork"]);
   await confirmAction(page, "Fork", "Fork");
   await page.getByText(/The network was forked as acme\/lab/).waitFor();

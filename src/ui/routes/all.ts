@@ -271,5 +271,7 @@ async function showProblem(ui: Ui, c: UiContext, thrown: Error): Promise<Respons
   c.set("visitor", c.get("visitor") ?? createVisitor(ui, c));
   const { title, status } = error.row;
   const body = problemPage(error, c.get("requestId"));
-  return ui.show(c, { title, tone: "bad", section: "help", body }, status);
+  // A role does not change, and the API would audit each update's refusal.
+  const isStatic = error.code === "forbidden";
+  return ui.show(c, { title, tone: "bad", section: "help", isStatic, body }, status);
 }

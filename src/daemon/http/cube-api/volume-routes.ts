@@ -33,6 +33,7 @@ const create: E2bRoute = {
   ownership: "none",
   async handle({ services, random }, c) {
     const name = (await readE2bBody(c, createSchema)).name || random.uuid();
+    c.set("subject", toVolumeName(name));
     const volume = await services.volumes.create({ name: toVolumeName(name) }, callContext(c));
     return json(volumeView(volume, name), 201);
   },
@@ -59,6 +60,7 @@ const remove: E2bRoute = {
   ownership: "none",
   async handle({ services }, c) {
     const name = toVolumeName(param(c, "name"));
+    c.set("subject", name);
     // Only a path with the cluster's name is forwarded to the volume's node.
     if (name !== param(c, "name")) return c.redirect(name, 307);
     await services.volumes.delete(name, callContext(c));

@@ -35,6 +35,7 @@ const create: E2bRoute = {
   ownership: "none",
   async handle({ services, tokenCipher }, c) {
     const body = await readE2bBody(c, createVolumeSchema.pick({ name: true }));
+    c.set("subject", body.name);
     return json(
       await withToken(
         c,

@@ -57,6 +57,7 @@ export const webhookRoutes: readonly E2bRoute[] = [
     const schema = settingsSchema.extend({ enabled: settingsSchema.shape.enabled.default(true) });
     const { url, ...settings } = await readE2bBody(c, schema);
     const name = random.uuid();
+    c.set("subject", name);
     await webhooks.create({ name, url, e2b: e2bWebhookSchema.parse(settings) }, callContext(c));
     return json(webhookView(find(webhooks, name)), 201);
   }),

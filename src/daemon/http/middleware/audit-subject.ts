@@ -3,11 +3,20 @@
  * the audit rows of one object together. The rows also have the name, by which people search.
  */
 import { tryDecodeURIComponent } from "hono/utils/url";
-import { isAppError, type Services } from "../../../domain/index.ts";
+import { isAppError, ownReference, type Services } from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
 
 export type SubjectDeps = Pick<RouteDeps, "servicesFor">;
+
+/** Routes of objects that have no id, and whose names are unique only in their project. */
+const NAMED_IN_PROJECT = /^[^{]*\/(volumes|volumecontent|networks|secrets|webhooks)(\/\{|$)/;
+
+/** Names such an object as operators do, whether or not its project's token has typed the project. */
+export const qualifySubject = (c: AppContext, subject: string): string =>
+  subject !== "" && NAMED_IN_PROJECT.test(routePattern(c))
+    ? ownReference(c.get("caller")?.project, subject)
+    : subject;
 
 interface NamedInPath {
   /** The segment before it, such as `sandboxes`. */

@@ -7,7 +7,7 @@ import { toAppError } from "../kit/response.ts";
 import { callerAddress, type AppContext, type AuditRow, type RouteDeps } from "../kit/ports.ts";
 import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
 import { createAuditWriter } from "./audit-writer.ts";
-import { findSubject, namedInPath, type SubjectDeps } from "./audit-subject.ts";
+import { findSubject, namedInPath, qualifySubject, type SubjectDeps } from "./audit-subject.ts";
 
 /** The changed resource, from the handler, the path or the Location header. */
 const auditSubject = (deps: SubjectDeps, c: AppContext): string =>
@@ -38,7 +38,7 @@ const toAuditRow = (
     request_id: c.get("requestId"),
     actor: c.get("actor") ?? "anonymous",
     action: `${c.req.method} ${routePattern(c)}`,
-    subject: subject.slice(0, 256),
+    subject: qualifySubject(c, subject).slice(0, 256),
     result,
     details: {
       from: c.get("from") ?? callerAddress(c),
