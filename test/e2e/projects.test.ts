@@ -12,7 +12,7 @@ import { createFakeService } from "../support/fake-http-service.ts";
 import { FOREIGN_ROUTES, fillPath, type Placeholder } from "../support/foreign-routes.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { Customer, type Answer } from "../support/projects.ts";
-import { bundleFiles, openToAll, sandboxDeps, silentLog } from "../support/ui-site.ts";
+import { openToAll, pageDeps, silentLog } from "../support/ui-site.ts";
 import { startReceiver, type Receiver } from "../support/webhook-receiver.ts";
 
 /** Part of every name and value that the owner chooses. */
@@ -200,9 +200,8 @@ describe("a token of another project", () => {
     const fake = createFakeService();
     const { routes } = createUi({
       services: fake.services,
-      ...sandboxDeps(fake),
+      ...pageDeps(fake),
       signIns: openToAll,
-      bundleFiles,
       version: "",
       clock: realClock,
       random: realRandom,

@@ -59,7 +59,7 @@ import { compatReads } from "./compat-input.ts";
 import { aSnapshot, fakeSnapshotReads } from "./fake-snapshots.ts";
 
 /** The page's ways to the real API, over a fake service. */
-export function sandboxDeps(
+export function pageDeps(
   { services }: Pick<FakeService, "services">,
   guests = fakeGuests(),
   webhooks?: WebhookService,
@@ -74,7 +74,7 @@ export function sandboxDeps(
     api: createPageApi(ownApi),
     toCommandLine,
     servicesFor: () => services,
-    sandboxApi,
+    openForm,
     sandboxSockets,
   };
 }
@@ -85,9 +85,6 @@ export const openToAll = createPageSessions({
   clock: realClock,
   random: realRandom,
 });
-
-/** The same functions that the daemon passes in. */
-export const bundleFiles = { openForm };
 
 export const silentLog: Log = {
   debug: () => undefined,
@@ -533,7 +530,7 @@ export function createUiApp(
   const swarms = kind === "full" ? aSwarms() : [];
   const sample = withOverview(service, kind, swarms);
   const { webhooks = fakeWebhooks, guests, ...methods } = change(service, sample);
-  const deps = sandboxDeps({ services: withMethods(sample, methods) }, guests, webhooks);
+  const deps = pageDeps({ services: withMethods(sample, methods) }, guests, webhooks);
   const ui = createUi({
     ...deps,
     services: withMethods(sample, methods),
@@ -541,7 +538,6 @@ export function createUiApp(
     version: "0.1.0",
     clock: realClock,
     random: realRandom,
-    bundleFiles,
     log: silentLog,
   });
   const app = new Hono().route("/ui", ui);

@@ -100,19 +100,17 @@ export async function openListeners(
     fetch: (request, bindings) => app.fetch(request, bindings),
     findPolicy: (method, path) => app.findPolicy(method, path),
   };
-  const sandboxApi = createSandboxApi(ownApi);
   const revocations = createRevocations(auth, clock);
   const sockets = createSandboxSockets({
     revocations,
     node: { nodeId: services.nodeId, relay },
-    api: sandboxApi,
+    api: createSandboxApi(ownApi),
     clock,
     random,
     log: log.child({ module: "ui" }),
   });
   closing.signal.addEventListener("abort", () => sockets.close());
   const ui = createUi({
-    sandboxApi,
     api: createPageApi(ownApi),
     toCommandLine: deps.toCommandLine,
     sandboxSockets: sockets,
@@ -122,7 +120,7 @@ export async function openListeners(
     version,
     clock,
     random,
-    bundleFiles: { openForm },
+    openForm,
     log: log.child({ module: "ui" }),
     signal: closing.signal,
   });

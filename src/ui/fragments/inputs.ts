@@ -2,14 +2,12 @@
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import {
   isSecretInput,
-  placeholderWord,
   splitLines,
-  toCommand,
   type Input,
   type InputProblems,
   type InputValues,
 } from "../models/inputs.ts";
-import { commandBox, prose } from "../frame/bits.ts";
+import { prose } from "../frame/bits.ts";
 
 export const selectOptions = (all: readonly (readonly [string, string])[], chosen: string): Html =>
   join(
@@ -35,21 +33,10 @@ function textControl({ name, options }: Input, state: Html, value: string): Html
     />${options && html`<datalist id="${list}">${selectOptions(options, "")}</datalist>`}`;
 }
 
-/** Tells the page's script how the input appears in the form's command. */
-const commandPart = (input: Input): Html =>
-  input.flag === undefined
-    ? nothing
-    : html`data-flag="${input.flag}" data-blank="${placeholderWord(input)}"
-      ${input.isVerbatim === true ? html`data-verbatim` : nothing}`;
-
-/** Shows the command of a form. The page's script updates it while the visitor types. */
-export const formCommand = (start: string, inputs: readonly Input[], values: InputValues): Html =>
-  html`<div data-command="${start}">${commandBox(toCommand(start, inputs, values))}</div>`;
-
 function control(input: Input, value: string, described: string, wrong: boolean): Html {
   const state = html`id="f-${idOf(input.name)}" name="${input.name}" aria-describedby="${described}"
   ${wrong ? html`aria-invalid="true"` : nothing}
-  ${input.required === true ? html`required` : nothing} ${commandPart(input)}`;
+  ${input.required === true ? html`required` : nothing} `;
   switch (input.kind ?? "text") {
     case "lines":
       return html`<textarea

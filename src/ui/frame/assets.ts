@@ -68,10 +68,9 @@ export interface Assets {
 
 /**
  * Returns the scripts and styles of the pages.
- * @param roleSheet styles that hide links by the visitor's role
  * @throws Error if the package lacks a file
  */
-export function loadAssets(roleSheet: string): Assets {
+export function loadAssets(): Assets {
   const library = (path: string): string =>
     readFileSync(require.resolve(path), "utf8").replace(/\n\/\/# source.*$/m, "");
   return {
@@ -79,7 +78,7 @@ export function loadAssets(roleSheet: string): Assets {
       library("htmx.org/dist/htmx.min.js"),
       ...["app.js", "live.js"].map(own).map(withoutCommentLines),
     ]),
-    style: styleAsset("app", [...SHEETS.map(own).map(minifySheet), roleSheet]),
+    style: styleAsset("app", SHEETS.map(own).map(minifySheet)),
     sandboxScript: scriptAsset("sandbox", [own("sandbox.js")]),
     graphScript: scriptAsset("graphs", [library("chartist/dist/index.umd.js"), own("graphs.js")]),
     terminalScript: scriptAsset("terminal", [

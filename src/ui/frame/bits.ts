@@ -102,9 +102,9 @@ export const tile = (
 export const warningText = ({ warning = "" }: { readonly warning?: string | undefined }): Html =>
   warning === "" ? nothing : html`<p class="attention">Warning: ${warning}</p>`;
 
-/** Tells a project that it cannot change the page's object. `roleSheet` then hides those links. */
+/** Tells a project that it cannot change the page's object. */
 export const sharedNote = (noun: string): Html =>
-  html`<p class="lead not-owned">
+  html`<p class="lead">
     This ${noun} is shared with your project, which may use it but not change it.
   </p>`;
 

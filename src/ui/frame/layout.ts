@@ -2,7 +2,7 @@ import { html, join, nothing, type Html } from "./html.ts";
 import { icon, sprite } from "./icons.ts";
 import type { Settings } from "./session.ts";
 import { navigation, type Section } from "./navigation.ts";
-import { type Access, isOfProject, signInUrl } from "./access.ts";
+import { type Access, signInUrl } from "./access.ts";
 import type { Assets } from "./assets.ts";
 import type { Visitor } from "./visitor.ts";
 import type { Tone } from "./status.ts";
@@ -28,8 +28,6 @@ export interface PageView {
   readonly title: string;
   readonly tone: Tone;
   readonly section: Section | "help";
-  /** Unused. */
-  readonly path?: string;
   /** Address of the same resource in the API. */
   readonly jsonUrl?: string;
   readonly command?: string;
@@ -44,19 +42,14 @@ export interface PageView {
 
 /** Empty if the daemon needs no token. */
 function sessionLink({ access, here }: PageContext): Html {
-  if (!access.required || (access.mayChange && access.name === undefined)) return nothing;
+  if (!access.required || (access.name === undefined && access.caller?.role !== undefined))
+    return nothing;
   return access.name === undefined
     ? html`<a class="me" href="${signInUrl(here)}" title="Pages need a token">Sign in</a>`
     : html`<a class="me" id="session" href="/ui/sign-in" title="You are signed in as ${access.name}"
         >Sign out</a
       >`;
 }
-
-/** Submit button of a form. Visitors who may not send the form see why. */
-export const submitButton = (page: PageContext, verb: string, kind: string): Html =>
-  page.access.mayChange
-    ? html`<button type="submit" class="btn ${kind}">${verb}</button>`
-    : html`<span class="err">${page.access.denial ?? ""}</span>`;
 
 /** A customer works in a project, and an operator at a node. */
 const place = ({ access: { caller }, nodeId }: PageContext): Html =>
@@ -138,13 +131,11 @@ export const layout = (view: PageView, page: PageContext, notice?: string): Html
       <body
         data-now="${page.now}"
         data-shortcuts="${page.settings.shortcuts}"
-        data-role="${page.access.name === undefined ? "" : (page.access.caller?.role ?? "")}"
-        ${isOfProject(page.access) ? html`data-project` : nothing}
         hx-headers:inherited='{"X-CSRF-Token":"${page.token}"}'
         ${page.visitor.caller.role === undefined ? nothing : html`data-admitted`}
       >
         ${sprite}<a class="skip" href="#main">Skip to content</a>
-        ${header(page)}${navigation(view.section, page.access)}${main(view, page)}${footer(view, page)}
+        ${header(page)}${navigation(view.section, page.visitor)}${main(view, page)}${footer(view, page)}
         ${notice && html`<p class="notice" id="notice" role="status">${notice}</p>`}
         <dialog id="dialog" aria-labelledby="confirm-title"></dialog>
         <p class="vh" id="announce" role="status"></p>

@@ -1,45 +1,43 @@
 /** The groups of pages, and which of them a visitor is offered. */
-import { reaches, type Role } from "../../domain/index.ts";
-import { isOfProject, type Access } from "./access.ts";
+import type { ApiRoute } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "./html.ts";
+import type { Visitor } from "./visitor.ts";
 
 interface Entry {
   readonly text: string;
   /** Opens the page after `g`. */
   readonly key: string;
-  /** What an operator needs; default: nothing. */
-  readonly role?: Role;
-  /** What a project's visitor needs; default: the page is not offered. */
-  readonly projectRole?: Role;
+  /** The API's route that the page shows, if not every role may read it. */
+  readonly route?: ApiRoute;
+  /** A project's visitor sees nothing of the hosts. */
+  readonly isForOperators?: true;
 }
-
-const FOR_ALL = { projectRole: "read" } as const;
 
 /** An entry's name is its address below `/ui`. */
 const GROUPS = {
-  "": { overview: { text: "Overview", key: "o", ...FOR_ALL } },
+  "": { overview: { text: "Overview", key: "o" } },
   Workloads: {
-    sandboxes: { text: "Sandboxes", key: "b", ...FOR_ALL },
-    templates: { text: "Templates", key: "t", ...FOR_ALL },
-    snapshots: { text: "Snapshots", key: "p", ...FOR_ALL },
-    volumes: { text: "Volumes", key: "v", ...FOR_ALL },
-    networks: { text: "Networks", key: "e", ...FOR_ALL },
-    jobs: { text: "Jobs", key: "j", ...FOR_ALL },
+    sandboxes: { text: "Sandboxes", key: "b" },
+    templates: { text: "Templates", key: "t" },
+    snapshots: { text: "Snapshots", key: "p" },
+    volumes: { text: "Volumes", key: "v" },
+    networks: { text: "Networks", key: "e" },
+    jobs: { text: "Jobs", key: "j" },
   },
   Hosts: {
-    nodes: { text: "Nodes", key: "n" },
-    cluster: { text: "Cluster", key: "c" },
-    storage: { text: "Storage", key: "s" },
-    compat: { text: "Compat", key: "m" },
-    doctor: { text: "Doctor", key: "d" },
+    nodes: { text: "Nodes", key: "n", isForOperators: true },
+    cluster: { text: "Cluster", key: "c", isForOperators: true },
+    storage: { text: "Storage", key: "s", isForOperators: true },
+    compat: { text: "Compat", key: "m", isForOperators: true },
+    doctor: { text: "Doctor", key: "d", isForOperators: true },
   },
   Access: {
-    projects: { text: "Projects", key: "r", ...FOR_ALL },
-    usage: { text: "Usage", key: "u", ...FOR_ALL },
-    secrets: { text: "Secrets", key: "x", ...FOR_ALL },
-    tokens: { text: "Access tokens", key: "k", role: "admin" },
-    webhooks: { text: "Webhooks", key: "w", role: "admin", projectRole: "write" },
-    audit: { text: "Audit trail", key: "a", role: "admin" },
+    projects: { text: "Projects", key: "r" },
+    usage: { text: "Usage", key: "u" },
+    secrets: { text: "Secrets", key: "x" },
+    tokens: { text: "Access tokens", key: "k", route: "GET /v1/tokens" },
+    webhooks: { text: "Webhooks", key: "w", route: "GET /v1/webhooks" },
+    audit: { text: "Audit trail", key: "a", route: "GET /v1/audit" },
   },
 } as const satisfies Record<string, Record<string, Entry>>;
 
@@ -52,10 +50,10 @@ export const SHORTCUTS: readonly Entry[] = Object.values(GROUPS).flatMap((group)
 );
 
 /** Visitors who are not signed in see every entry, and are led to the sign-in. */
-function isOffered({ role, projectRole }: Entry, access: Access): boolean {
-  const own = access.caller?.role;
-  if (isOfProject(access)) return projectRole !== undefined && reaches(own, projectRole);
-  return role === undefined || access.name === undefined || reaches(own, role);
+function isOffered({ route, isForOperators }: Entry, visitor: Visitor): boolean {
+  const { role, project } = visitor.caller;
+  if (isForOperators && project !== undefined) return false;
+  return route === undefined || role === undefined || visitor.may(route);
 }
 
 const link = (name: string, { text, key }: Entry, current: string): Html =>
@@ -67,10 +65,10 @@ const link = (name: string, { text, key }: Entry, current: string): Html =>
   >`;
 
 /** A column beside the page on wide screens. On narrow ones the header's button opens it. */
-export function navigation(current: string, access: Access): Html {
+export function navigation(current: string, visitor: Visitor): Html {
   const groups = Object.entries(GROUPS).map(([title, entries]) => {
     const links = Object.entries<Entry>(entries)
-      .filter(([, entry]) => isOffered(entry, access))
+      .filter(([, entry]) => isOffered(entry, visitor))
       .map(([name, entry]) => link(name, entry, current));
     if (title === "" || links.length === 0) return join(links);
     return html`<div role="group" aria-label="${title}">

@@ -21,7 +21,6 @@ export const commandLines = {
   allSandboxes: (all: boolean): string =>
     line("sandbox", "list", "--cluster", ...(all ? ["--all"] : [])),
   sandbox: (id: string): string => line("sandbox", "info", id),
-  sandboxAction: (...argv: readonly string[]): string => line("sandbox", ...argv),
   shell: (id: string): string => line("sandbox", "exec", "-it", id, "--", "sh"),
   sandboxLog: (id: string): string => line("sandbox", "logs", "-f", id),
   copyFrom: (id: string, path: string): string => line("sandbox", "cp", `${id}:${path}`, "."),

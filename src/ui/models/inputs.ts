@@ -1,8 +1,4 @@
-/**
- * Describes the inputs of a form. The request to the API, the errors beside the inputs, and the
- * equal command line all follow from that description.
- */
-import type { ZodType } from "zod";
+/** Describes the inputs of a form, reads them as fields of the API's request, and assigns the API's errors to them. */
 import {
   AppError,
   QUANTITIES,
@@ -10,10 +6,8 @@ import {
   parseHttpRule,
   parseSecretRule,
   parseSecretUse,
-  shellWord,
   formatProblems,
   replaceMentions,
-  toFieldProblem,
   parseVolumeModes,
   splitVolumeText,
 } from "../../domain/index.ts";
@@ -32,9 +26,9 @@ export interface Format {
   readonly expected: string | ((text: string) => string);
 }
 
-export interface Input<Name extends string = string> {
+export interface Input {
   /** Also its place in the request; a dot leads into an object. */
-  readonly name: Name;
+  readonly name: string;
   readonly label: string;
   readonly hint: string;
   /** `choices` has a checkbox for each option, and its text has the ticked values as lines. */
@@ -49,10 +43,6 @@ export interface Input<Name extends string = string> {
   readonly format?: Format;
   /** What an empty input means. Default: the request lacks the field. */
   readonly blank?: unknown;
-  /** Option of the command; blank for an argument. Each line of `lines` repeats it. */
-  readonly flag?: string;
-  /** The text is already written for a shell, so the command has it unquoted. */
-  readonly isVerbatim?: boolean;
 }
 
 export const splitLines = (text: string): string[] =>
@@ -138,7 +128,6 @@ export const copiesInput = (hint: string): Input => ({
   hint,
   kind: "number",
   format: FORMATS.count,
-  flag: "--copies",
 });
 
 /** Writes a size so that `FORMATS` read exactly the same number. */
@@ -200,28 +189,6 @@ export function readFields(inputs: readonly Input[], values: InputValues, isDraf
   throw new AppError("invalid_request", "the form has errors", { meta: { errors } });
 }
 
-/** Builds and validates the request. @throws AppError invalid_request, with all errors */
-export function toRequest<T>(inputs: readonly Input[], values: InputValues, schema: ZodType<T>): T {
-  const draft: Record<string, unknown> = {};
-  const errors: FieldProblem[] = [];
-  for (const input of inputs) {
-    const text = textIn(values, input);
-    const value = text === "" ? input.blank : readInput(input, text);
-    const [outer = "", inner] = input.name.split(".");
-    if (value !== undefined) {
-      draft[outer] = inner === undefined ? value : { ...(draft[outer] as object), [inner]: value };
-    } else if (text !== "" || input.required === true) {
-      const expected = text === "" ? "must not be blank" : (input.format?.expected ?? "");
-      const detail = typeof expected === "string" ? expected : expected(text);
-      errors.push({ pointer: pointerTo(input), detail });
-    }
-  }
-  const { data, error } = schema.safeParse(draft);
-  errors.push(...(error?.issues ?? []).map(toFieldProblem));
-  if (data !== undefined && errors.length === 0) return data;
-  throw new AppError("invalid_request", "the form has errors", { meta: { errors } });
-}
-
 /** Assigns an error of the API to the inputs. Each shows its first problem. */
 export function toProblems(inputs: readonly Input[], error: AppError): InputProblems {
   const problems: Partial<Record<string, string>> = {};
@@ -236,24 +203,5 @@ export function toProblems(inputs: readonly Input[], error: AppError): InputProb
 }
 
 /** Stands in the command for a required input that is still empty. */
-export const placeholderWord = ({ required, label }: Input): string =>
+const placeholderWord = ({ required, label }: Input): string =>
   required === true ? label.toUpperCase().replaceAll(/\W+/g, "_") : "";
-
-/**
- * Writes the command that does what the form would do now. Options come first, because `run` gives
- * all that follows its image to the sandbox. app.js does the same while the visitor types.
- * @param start the words before those of the inputs, from `templatecenter` on
- */
-export function toCommand(start: string, inputs: readonly Input[], values: InputValues): string {
-  const wordsOf = (input: Input): string[] => {
-    const { flag, kind, isVerbatim } = input;
-    const text = textIn(values, input) || placeholderWord(input);
-    if (flag === undefined || text === "") return [];
-    if (kind === "checkbox") return [flag];
-    const texts = isVerbatim === true ? [text] : splitLines(text).map(shellWord);
-    return flag === "" ? texts : texts.flatMap((text) => [flag, text]);
-  };
-  const options = inputs.filter(({ flag }) => flag !== "");
-  const operands = inputs.filter(({ flag }) => flag === "");
-  return [start, ...[...options, ...operands].flatMap(wordsOf)].join(" ");
-}

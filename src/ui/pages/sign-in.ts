@@ -30,6 +30,7 @@ export function signInPage(page: PageContext, next: string, error?: AppError): H
   }
   return html`<section class="card confirm">
     <h1>Sign in</h1>
+    ${page.access.hasEnded && html`<p class="attention">Your session has ended: its token was revoked or has expired, its project was suspended, or its time is over. A restart of the daemon also ends it.</p>`}
     <p class="lead">
       ${page.nodeId} requires a token from everybody. Any access token is good (<code
         >templatecenter token create</code

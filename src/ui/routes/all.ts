@@ -19,7 +19,6 @@ import {
 } from "../../domain/index.ts";
 import type { Services } from "../../domain/index.ts";
 import { registerAccess } from "./access.ts";
-import { registerActions } from "./actions.ts";
 import { pagePath } from "./addresses.ts";
 import { loadAssets, type Asset, type Assets } from "../frame/assets.ts";
 import { registerBundles } from "./bundles.ts";
@@ -27,11 +26,10 @@ import { registerCompat } from "./compat.ts";
 import { favicon, isTone } from "../frame/icons.ts";
 import type { Ui, UiContext, UiDependencies, UiEnv } from "./context.ts";
 import { layout, type PageContext } from "../frame/layout.ts";
-import { helpPage } from "../pages/help.ts";
 import { problemPage } from "../pages/problem.ts";
 import { registerRetention } from "./retention.ts";
 import { openSession } from "../frame/session.ts";
-import { assertMayChange, findAccess, registerSignIn, turnAway } from "./sign-in.ts";
+import { findAccess, registerSignIn, turnAway } from "./sign-in.ts";
 import { findVisitor } from "./sign-in-cookie.ts";
 import { registerSandboxFiles } from "./sandbox-files.ts";
 import { registerSandboxes } from "./sandboxes.ts";
@@ -39,8 +37,6 @@ import { registerSnapshots } from "./snapshots.ts";
 import { registerStorage } from "./storage.ts";
 import { registerUsage } from "./usage.ts";
 import { registerTags } from "./tags.ts";
-import { noticeText } from "../models/notices.ts";
-import { roleSheet } from "./action-roles.ts";
 import { createMeasure } from "../live/measurements.ts";
 import { createVisitor } from "./visitor.ts";
 import { registerStream } from "./stream.ts";
@@ -53,9 +49,8 @@ import { registerNetworks } from "./networks.ts";
 import { registerSecrets } from "./secrets.ts";
 import { registerVolumes } from "./volumes.ts";
 import { registerWebhooks } from "./webhooks.ts";
-import { registerSelection } from "./selection.ts";
 import { registerWhy } from "./why.ts";
-
+import { registerHelp } from "./help.ts";
 import { registerNodes } from "./nodes.ts";
 import { showOverview } from "./overview.ts";
 import { registerTemplates } from "./templates.ts";
@@ -89,7 +84,7 @@ export function createUi(deps: UiDependencies): Hono & {
   readonly uploadPaths: readonly string[];
   readonly findVisitor: (cookies: string) => Caller | undefined;
 } {
-  const assets = loadAssets(roleSheet());
+  const assets = loadAssets();
   const assetUrls = toAssetUrls(assets);
   const scoped = new AsyncLocalStorage<Services>();
   /** By session. */
@@ -133,12 +128,8 @@ export function createUi(deps: UiDependencies): Hono & {
       const isLoad = c.req.method === "GET" && c.req.header("hx-request") === undefined;
       const notice = isLoad ? notices.get(id) : undefined;
       if (isLoad) notices.delete(id);
-      const old = noticeText(c.req.query("notice"));
       const shown = c.req.method === "GET" ? view : { ...view, isStatic: true };
-      return c.html(
-        await layout(shown, pageContext(c), notice ?? old),
-        code as ContentfulStatusCode,
-      );
+      return c.html(await layout(shown, pageContext(c), notice), code as ContentfulStatusCode);
     },
   };
   const app = new Hono<UiEnv>();
@@ -176,7 +167,6 @@ export function createUi(deps: UiDependencies): Hono & {
     c.set("visitor", createVisitor(deps, c));
     if (access.name !== undefined) c.set("actor", `token:${access.name}`);
     if (access.caller !== undefined) c.set("caller", access.caller);
-    assertMayChange(c, access);
     const away = turnAway(c, access);
     if (away !== undefined) return away;
     c.header("cache-control", "no-store");
@@ -187,7 +177,8 @@ export function createUi(deps: UiDependencies): Hono & {
   // Registered before the pages, because `new` is not an id.
   registerForms(app, ui);
   registerSelections(app, ui);
-  registerPages(app, ui);
+  app.get("/", (c) => showOverview(ui, c));
+  registerHelp(app, ui);
   registerStorage(app, ui);
   registerUsage(app, ui);
   registerHistory(app, ui);
@@ -197,11 +188,8 @@ export function createUi(deps: UiDependencies): Hono & {
   registerNetworks(app, ui);
   registerSecrets(app, ui);
   registerWebhooks(app, ui);
-  registerSelection(app, ui);
   registerRetention(app, ui);
   registerCompat(app, ui);
-  // Registered before the template pages, because `new` is not an id.
-  registerActions(app, ui);
   registerSandboxes(app, ui);
   registerSandboxFiles(app, ui);
   registerAccess(app, ui);
@@ -234,19 +222,6 @@ const HEADERS = {
   xFrameOptions: "DENY",
   strictTransportSecurity: false,
 } as const;
-
-function registerPages(app: Hono<UiEnv>, ui: Ui): void {
-  app.get("/", (c) => showOverview(ui, c));
-  app.get("/help", (c) =>
-    ui.show(c, {
-      title: "Settings and help",
-      tone: "idle",
-      section: "help",
-      isStatic: true,
-      body: helpPage(ui.pageContext(c)),
-    }),
-  );
-}
 
 /** Shows an error as a page with title, detail, code, request id and advice. */
 async function showProblem(ui: Ui, c: UiContext, thrown: Error): Promise<Response> {

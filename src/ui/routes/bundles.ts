@@ -43,7 +43,7 @@ export function registerBundles(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<Awaited<ReturnType<typeof runAction>>>();
   app.post(ui.uploadPath(upload.path), async (c) => {
     assertAllowed(c, upload);
-    const { fields, file, close } = await ui.bundleFiles.openForm(c.req.raw);
+    const { fields, file, close } = await ui.openForm(c.req.raw);
     try {
       assertToken(c, fields["csrf_token"]);
       leaveAuditToApi(c);

@@ -29,12 +29,6 @@ export interface UploadForm {
   readonly close: () => Promise<void>;
 }
 
-/** Reads uploaded files while they arrive. */
-export interface BundleFiles {
-  /** Reads a form up to its first file. @throws AppError invalid_request */
-  openForm(request: Request): Promise<UploadForm>;
-}
-
 /** The API, used on behalf of a visitor. */
 export interface PageApi {
   /** @throws AppError peer_unreachable */
@@ -44,27 +38,6 @@ export interface PageApi {
   ): Promise<Response>;
   /** Reports whether the caller has the role that the route needs. */
   allows(caller: Caller, route: ApiRoute): boolean;
-}
-
-/** The API of the node that has a sandbox, used on behalf of a visitor. */
-export interface SandboxApi {
-  /** @throws AppError peer_unreachable */
-  send(
-    idOrName: string,
-    call: {
-      readonly caller: Caller;
-      /** Address of the visitor. */
-      readonly from: string;
-      /** Default: sandboxes. */
-      readonly collection?: "volumes";
-      readonly method?: "GET" | "POST" | "PUT" | "DELETE";
-      /** Path below the sandbox, with its query. */
-      readonly path?: string;
-      readonly body?: string | ReadableStream<Uint8Array>;
-      readonly contentType?: string;
-      readonly signal?: AbortSignal;
-    },
-  ): Promise<Response>;
 }
 
 /** WebSockets for terminals and logs. */
@@ -91,8 +64,8 @@ export interface UiDependencies {
   /** Absent if no command line has started the daemon. */
   readonly toCommandLine?: ToCommandLine | undefined;
   readonly signIns: SignIns;
-  readonly bundleFiles: BundleFiles;
-  readonly sandboxApi: SandboxApi;
+  /** Reads a form with files up to its first file. @throws AppError invalid_request */
+  readonly openForm: (request: Request) => Promise<UploadForm>;
   readonly sandboxSockets: SandboxSockets;
   readonly version: string;
   readonly clock: Clock;
@@ -122,8 +95,6 @@ export interface UiEnv {
     caller?: Caller;
     from?: string;
     failure?: unknown;
-    /** What the audit row names, if the address does not. */
-    subject?: string;
     /** The request was forwarded to the API, which writes its row in the audit trail. */
     passedOn?: boolean;
   };

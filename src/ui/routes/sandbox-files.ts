@@ -147,7 +147,7 @@ function decodeName(name: string): string {
 /** Writes each file while it arrives. */
 async function takeFiles(ui: Ui, c: UiContext): Promise<Response> {
   const { id } = readPlace(c);
-  const form = await ui.bundleFiles.openForm(c.req.raw);
+  const form = await ui.openForm(c.req.raw);
   try {
     assertToken(c, form.fields["csrf_token"]);
     leaveAuditToApi(c);

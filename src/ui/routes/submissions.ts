@@ -25,7 +25,7 @@ export interface Submissions<T> {
   once(key: string, act: () => Promise<T>): Promise<T>;
 }
 
-export function createSubmissions<T>(_kept?: number): Submissions<T> {
+export function createSubmissions<T>(): Submissions<T> {
   const results = new LRUCache<string, Promise<T>>(KEPT);
   return {
     once(key, act) {

@@ -17,7 +17,7 @@ import {
   tokenHash,
   type HttpFixture,
 } from "../../support/http-app.ts";
-import { bundleFiles, sandboxDeps } from "../../support/ui-site.ts";
+import { pageDeps } from "../../support/ui-site.ts";
 
 const TPL = "tpl-000000000000000000000001";
 const FILE_TOKEN = "tc_of_the_file_0123";
@@ -56,7 +56,7 @@ beforeEach(async () => {
   const { log } = httpFixture().deps;
   const signIns = createPageSessions({ auth, clock: realClock, random: realRandom });
   const common = { services, version: "1", clock: realClock, random: realRandom, log };
-  const ui = createUi({ ...common, ...sandboxDeps(service), signIns, bundleFiles });
+  const ui = createUi({ ...common, ...pageDeps(service), signIns });
   fixture = httpFixture({ services, auth, ui });
   dir = await mkdtemp(join(tmpdir(), "tc-access-"));
   const socketPath = join(dir, "s");

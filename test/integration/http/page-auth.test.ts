@@ -16,7 +16,7 @@ import {
   type HttpFixture,
 } from "../../support/http-app.ts";
 import { openForm } from "../../support/ui-form.ts";
-import { bundleFiles, sandboxDeps } from "../../support/ui-site.ts";
+import { pageDeps } from "../../support/ui-site.ts";
 
 const TOKEN = "tc_right_0123456789";
 const SECRET = "hunter2-hunter2";
@@ -48,7 +48,7 @@ beforeEach(async () => {
     random: realRandom,
     log,
   };
-  ui = createUi({ ...sandboxDeps(service), ...common, signIns, bundleFiles });
+  ui = createUi({ ...pageDeps(service), ...common, signIns });
   fixture = httpFixture({ services, auth, ui });
   server = await listen({ app: fixture.app, host: "127.0.0.1", port: 0, log, clock: realClock });
   site = new Hono();

@@ -11,9 +11,8 @@ import { openForm } from "../../support/ui-form.ts";
 import {
   createUiApp,
   FAILED_SNAP,
-  bundleFiles,
   openToAll,
-  sandboxDeps,
+  pageDeps,
   silentLog,
   SNAP,
   tplId,
@@ -45,10 +44,9 @@ describe("the list", () => {
     const many = Array.from({ length: 25 }, (_, at) => aSnapshot(`snap-${at}`));
     const services = withMethods(service.services, { snapshots: fakeSnapshotReads(many) });
     const ui = createUi({
-      ...sandboxDeps({ services }),
+      ...pageDeps({ services }),
       services,
       signIns: openToAll,
-      bundleFiles,
       version: "1",
       clock: realClock,
       random: realRandom,

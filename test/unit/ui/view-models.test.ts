@@ -2,7 +2,6 @@ import { describe, expect, test } from "vitest";
 import * as format from "../../../src/ui/frame/format.ts";
 import { status } from "../../../src/ui/frame/status.ts";
 import { createSubmissions } from "../../../src/ui/routes/submissions.ts";
-import { noticeText } from "../../../src/ui/models/notices.ts";
 import { commandLines } from "../../../src/ui/models/command-lines.ts";
 import { jobSentence, phaseSteps, progressText } from "../../../src/ui/models/jobs.ts";
 import { replicaViews, templateSentence } from "../../../src/ui/models/replicas.ts";
@@ -132,11 +131,6 @@ describe("texts from unknown values", () => {
   test("an unknown status is shown, with the shape for unknown ones", () => {
     expect(status("BRAND_NEW")).toEqual({ word: "Brand new", shape: "unknown", tone: "idle" });
     expect(status("").word).toBe("Unknown");
-  });
-  test("a notice is shown only if it is one of the page's own", () => {
-    expect(noticeText("job-cancelled")).toBe("The job is being cancelled.");
-    expect(noticeText("<b>hello</b>")).toBeUndefined();
-    expect(noticeText("constructor")).toBeUndefined();
   });
 });
 

@@ -17,8 +17,6 @@ export interface Visitor {
 }
 
 export interface SandboxCall extends Visitor {
-  /** Default: sandboxes. A volume is also served by its own node. */
-  readonly collection?: "volumes";
   readonly method?: "GET" | "POST" | "PUT" | "DELETE";
   /** Path below the sandbox, with its query: `/files?path=/srv`. */
   readonly path?: string;
@@ -75,13 +73,13 @@ export async function sendOnBehalf(
 }
 
 export const createSandboxApi = (deps: SandboxApiDeps): SandboxApi => ({
-  send: (id, { collection, method = "GET", path = "", ...call }) =>
+  send: (id, { method = "GET", path = "", ...call }) =>
     sendOnBehalf(deps, {
       ...call,
       method,
-      path: `/v1/${collection ?? "sandboxes"}/${encodeURIComponent(id)}${path}`,
+      path: `/v1/sandboxes/${encodeURIComponent(id)}${path}`,
       target: {
-        kind: collection === "volumes" ? "volume" : "sandbox",
+        kind: "sandbox",
         reference: id,
         isDeleted: method === "DELETE" && path === "",
       },
