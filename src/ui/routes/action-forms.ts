@@ -54,17 +54,17 @@ export function registerForms(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<{ outcome: Outcome; back: string }>();
   for (const action of ACTIONS) {
     app.get(action.path, async (c) => {
-      assertAllowed(c, action);
+      assertAllowed(ui, c, action);
       return showForm(ui, c, (await describeForm(ui, c, action, await readValues(c))).state);
     });
     app.post(`/preview${action.path}`, async (c) => {
-      assertAllowed(c, action);
+      assertAllowed(ui, c, action);
       leaveAuditToApi(c);
       return c.html(formPreview((await describeForm(ui, c, action, await readValues(c))).state));
     });
     if (action.transfer !== undefined) continue;
     app.post(action.path, async (c) => {
-      assertAllowed(c, action);
+      assertAllowed(ui, c, action);
       const values = await readValues(c);
       leaveAuditToApi(c);
       // The subject is found only once, because a repeated deletion would not find it.

@@ -120,7 +120,7 @@ export function registerSelections(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<Row[]>();
   for (const action of ACTIONS.filter(({ selection }) => selection !== undefined)) {
     const describe = async (c: UiContext) => {
-      assertAllowed(c, action);
+      assertAllowed(ui, c, action);
       const values = await readValues(c);
       leaveAuditToApi(c);
       const rows = await findRows(action, c.get("visitor"), values);

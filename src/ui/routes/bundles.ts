@@ -31,7 +31,7 @@ function passOn(c: UiContext, { body, headers }: Response): Response {
 
 export function registerBundles(app: Hono<UiEnv>, ui: Ui): void {
   app.post(download.path, async (c) => {
-    assertAllowed(c, download);
+    assertAllowed(ui, c, download);
     const values = await readValues(c);
     leaveAuditToApi(c);
     const { state, buildRequest } = await describeForm(ui, c, download, values);
@@ -42,7 +42,7 @@ export function registerBundles(app: Hono<UiEnv>, ui: Ui): void {
 
   const submissions = createSubmissions<Awaited<ReturnType<typeof runAction>>>();
   app.post(ui.uploadPath(upload.path), async (c) => {
-    assertAllowed(c, upload);
+    assertAllowed(ui, c, upload);
     const { fields, file, close } = await ui.openForm(c.req.raw);
     try {
       assertToken(c, fields["csrf_token"]);

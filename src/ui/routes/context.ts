@@ -10,6 +10,7 @@ import type {
   Log,
   Services,
   Random,
+  Role,
   SignIns,
 } from "../../domain/index.ts";
 import type { PageContext, PageView } from "../frame/layout.ts";
@@ -36,8 +37,8 @@ export interface PageApi {
     request: ApiRequest,
     call: CallOptions & { caller: Caller; from: string },
   ): Promise<Response>;
-  /** Reports whether the caller has the role that the route needs. */
-  allows(caller: Caller, route: ApiRoute): boolean;
+  /** Returns the role that the route needs, if the caller lacks it. */
+  findMissingRole(caller: Caller, route: ApiRoute): Role | undefined;
 }
 
 /** WebSockets for terminals and logs. */

@@ -43,11 +43,17 @@ export async function readValues(c: UiContext): Promise<InputValues> {
 }
 
 /** A form can tell of things that only those who may send it should see. @throws AppError forbidden */
-export function assertAllowed(c: UiContext, action: Action): void {
+export function assertAllowed(ui: Ui, c: UiContext, action: Action): void {
   const visitor = c.get("visitor");
-  const { actor, role = "none" } = visitor.caller;
   if (isAllowed(action, visitor)) return;
-  throw new AppError("forbidden", `${actor} has the role ${role}, which does not allow this`);
+  const { actor, role = "none" } = visitor.caller;
+  const need = ui.api.findMissingRole(visitor.caller, action.route);
+  throw new AppError(
+    "forbidden",
+    need === undefined
+      ? "this is not for a project's token"
+      : `this needs the role ${need}, and ${actor} has the role ${role}`,
+  );
 }
 
 /** The API writes the audit rows of a form's requests, so the page writes none. */

@@ -30,7 +30,7 @@ export function createVisitor(deps: UiDependencies, c: UiContext): Visitor {
     now: deps.clock.now(),
     clock: deps.clock,
     isUpdate: c.env?.update !== undefined,
-    may: (route) => deps.api.allows(caller, route),
+    may: (route) => deps.api.findMissingRole(caller, route) === undefined,
     send,
     async call<Result>(...call: Parameters<Visitor["send"]>) {
       const text = await (await send(...call)).text();

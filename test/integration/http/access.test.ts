@@ -297,10 +297,11 @@ describe("the page", () => {
   it("offers what the role allows, and refuses the rest", async () => {
     const { cookie, csrf } = await signIn("tct_use");
     const page = await open(`/ui/templates/${TPL}`, cookie);
-    expect(page.text).toContain('data-role="use"');
+    expect(page.text).toContain(`href="/ui/templates/${TPL}/run"`);
+    expect(page.text).not.toContain(`href="/ui/templates/${TPL}/protect"`);
     expect((await open(`/ui/templates/${TPL}/run`, cookie)).text).toMatch(/<button type="submit"/);
     const protect = await open(`/ui/templates/${TPL}/protect`, cookie);
-    expect(protect.text).toContain("token:use has the role use, which does not allow this");
+    expect(protect.text).toContain("this needs the role write, and token:use has the role use");
     expect(protect.text).not.toMatch(/<button type="submit"/);
     const sent = await fetch(`${server.url}/ui/templates/${TPL}/protect`, {
       method: "POST",

@@ -3,6 +3,7 @@ import { Hono } from "hono";
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { createServicesFor } from "../../../src/daemon/http/scope/views.ts";
+import { createPageApi } from "../../../src/daemon/http/page/page-api.ts";
 import { createPageSessions } from "../../../src/daemon/http/page/page-sessions.ts";
 import { LIMITS } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";
@@ -48,7 +49,12 @@ beforeEach(async () => {
     random: realRandom,
     log,
   };
-  ui = createUi({ ...pageDeps(service), ...common, signIns });
+  const api = createPageApi({
+    services,
+    fetch: (...call) => fixture.app.fetch(...call),
+    findPolicy: (...route) => fixture.app.findPolicy(...route),
+  });
+  ui = createUi({ ...pageDeps(service), ...common, api, signIns });
   fixture = httpFixture({ services, auth, ui });
   server = await listen({ app: fixture.app, host: "127.0.0.1", port: 0, log, clock: realClock });
   site = new Hono();
@@ -87,7 +93,7 @@ it("leads to the sign-in, and then shows the role read a reason instead of a but
     `/ui/sign-in?next=${encodeURIComponent(path)}`,
   ]);
   const requested = await readText(path, await signInAs("reader"));
-  expect(requested).toContain("This needs the role use, and reader has the role read.");
+  expect(requested).toContain("this needs the role use, and token:reader has the role read");
   expect(requested).not.toMatch(/<button type="submit"/);
 });
 
@@ -117,6 +123,24 @@ it("hides values of the environment from the role read, in pages and their strea
   };
   expect(await streamed(reader)).not.toContain(SECRET);
   expect(await streamed(pair)).toContain(SECRET);
+});
+
+it("serves a page's JSON to a visitor who is signed in, as the API would to that token", async () => {
+  service.updateJob("job-1", { status: "FAILED", error_message: `the guest wrote ${SECRET}` });
+  const cookie = await signInAs("reader");
+  const [, link = ""] = /href="([^"]+)">JSON/.exec(await readText("/ui/jobs/job-1", cookie)) ?? [];
+  expect(JSON.parse(await readText(link, cookie))).toMatchObject({
+    job_id: "job-1",
+    error_message: "the guest wrote (hidden)",
+  });
+  expect((await site.request(link)).status).toBe(401);
+});
+
+it("ends a page's stream when its visitor signs out in another tab", async () => {
+  const cookie = await signInAs(TOKEN);
+  const stream = await fetch(`${server.url}/ui/stream`, { headers: { cookie } });
+  await (await openForm(site, "/ui/sign-in", cookie)).send();
+  expect(await stream.text()).toContain("event: ping");
 });
 
 it("refuses every form without a session, and changes nothing", async () => {
@@ -153,7 +177,7 @@ it("accepts forms after signing in, and names the user in the audit log", async 
   expect(service.calls[0]?.context?.actor).toBe("token:ci");
   expect(fixture.audit.map(({ actor, action, result }) => [actor, action, result])).toEqual([
     ["token:ci", "POST /ui/sign-in", "ok"],
-    ["token:ci", "POST /ui/templates/{id}/run", "ok"],
+    ["token:ci", "POST /v1/sandboxes", "ok"],
   ]);
 
   // The cookie is only valid for the page. The API needs tokens.
@@ -166,6 +190,7 @@ it("accepts forms after signing in, and names the user in the audit log", async 
   expect(readCookie(left)).toMatch(/Max-Age=0/);
   // A kept cookie is useless after signing out.
   expect((await (await openForm(site, "/ui/sign-in", pair)).send()).status).toBe(401);
+  expect(await readText("/ui/sign-in", pair)).toContain("Your session has ended");
 });
 
 it("reports a wrong token, limits the number of attempts, and never shows a token", async () => {

@@ -163,7 +163,7 @@ describe("responses", () => {
     expect(page.headers.get("cache-control")).toBe("no-store");
     expect(page.headers.get("set-cookie")).toMatch(/^tc-session-[0-9a-f]{8}=.*HttpOnly/);
     const markup = await page.text();
-    const urls = [...markup.matchAll(/\/ui\/assets\/[a-z0-9.-]+/g)].map(([url]) => url);
+    const urls = [...new Set(markup.match(/\/ui\/assets\/[a-z0-9.-]+/g))];
     let sent = 0;
     let bytes = 0;
     for (const url of urls) {

@@ -19,12 +19,12 @@ describe("numbers and times", () => {
     const spans = [16, 420, 12_000, 184_000, 7_500_000].map(format.formatDuration);
     expect(spans).toEqual(["16 ms", "0.4 s", "12 s", "3 min 04 s", "2 h 05 min"]);
   });
-  test("times are relative to now, and times in the future are shown as just now", () => {
-    const text = [-5, 1, 12, 200, 7_300, 90_000, 200_000].map((seconds) =>
+  test("times are relative to now, also in the future", () => {
+    const text = [-2_600_000, 1, 12, 200, 7_300, 90_000, 200_000].map((seconds) =>
       format.relativeTime(START + seconds * 1_000, START),
     );
     expect(text).toEqual([
-      "just now",
+      "in 30 days",
       "just now",
       "12 s ago",
       "3 min ago",
@@ -136,15 +136,15 @@ describe("texts from unknown values", () => {
 
 describe("repeated submissions", () => {
   test("one key acts once, even in parallel, and a failed request can be repeated", async () => {
-    const submissions = createSubmissions(2);
+    const submissions = createSubmissions();
     let runs = 0;
     const run = async () => `result ${++runs}`;
     const both = await Promise.all([submissions.once("k", run), submissions.once("k", run)]);
     expect(both).toEqual(["result 1", "result 1"]);
     await expect(submissions.once("f", () => Promise.reject(new Error("no")))).rejects.toThrow();
     expect(await submissions.once("f", run)).toBe("result 2");
-    await submissions.once("l", run);
-    expect(await submissions.once("k", run)).toBe("result 4");
+    expect(await submissions.once("l", run)).toBe("result 3");
+    expect(await submissions.once("k", run)).toBe("result 1");
   });
 });
 

@@ -99,12 +99,10 @@ const UNDECLARED = local("admin");
 /** For a change that gets 404 or 405. */
 const UNMATCHED_CHANGE = local("use");
 
-export const requiredRole = ({ project }: Caller, policy: RoutePolicy): RequiredRole =>
-  project === undefined ? policy.role : (policy.projectRole ?? policy.role);
-
-export function hasRole(caller: Caller, policy: RoutePolicy): boolean {
-  const need = requiredRole(caller, policy);
-  return need === "open" || reaches(caller.role, need);
+/** Returns the role that the route needs, if the caller lacks it. */
+export function findMissingRole(caller: Caller, policy: RoutePolicy): Role | undefined {
+  const need = caller.project === undefined ? policy.role : (policy.projectRole ?? policy.role);
+  return need === "open" || reaches(caller.role, need) ? undefined : need;
 }
 
 export const isChange = (method: string): boolean =>

@@ -6,7 +6,7 @@
 import { timingSafeEqual } from "node:crypto";
 import { AppError, isAppError, type Caller } from "../../../domain/index.ts";
 import { needsTokenError, sha256, tokenIn, assertNotSuspended } from "../kit/callers.ts";
-import { hasRole, requiredRole, routePolicy } from "../kit/route-table.ts";
+import { findMissingRole, routePolicy } from "../kit/route-table.ts";
 import { type TokenCipher, callerAddress, toPeer } from "../kit/ports.ts";
 import type { AppContext, AppDeps, AuthConfig, Peer } from "../kit/ports.ts";
 import { forwardedCaller } from "../kit/forwarded-caller.ts";
@@ -24,8 +24,8 @@ export const equalSecrets = (a: string, b: string): boolean =>
 
 /** @throws AppError unauthorized without a token, forbidden with one whose role is too small */
 function assertRole(c: AppContext, auth: AuthConfig, caller: Caller): void {
-  if (hasRole(caller, routePolicy(c))) return;
-  const need = requiredRole(caller, routePolicy(c));
+  const need = findMissingRole(caller, routePolicy(c));
+  if (need === undefined) return;
   if (caller.actor === "anonymous") throw needsTokenError(auth);
   throw new AppError(
     "forbidden",

@@ -1,16 +1,16 @@
 /** Lets the status page use the API on behalf of a visitor, so that the page needs no rules of its own. */
 import { splitRoute, toApiPath } from "../../../domain/index.ts";
 import type { PageApi } from "../../../ui/index.ts";
-import { type FindPolicy, hasRole } from "../kit/route-table.ts";
+import { type FindPolicy, findMissingRole } from "../kit/route-table.ts";
 import { type SandboxApiDeps, sendOnBehalf } from "./sandbox-api.ts";
 
 export function createPageApi(deps: SandboxApiDeps & { readonly findPolicy: FindPolicy }): PageApi {
   const findPolicy = (method: string, path: string) =>
     deps.findPolicy(method, path.replace(/\?.*/, ""));
   return {
-    allows(caller, route) {
+    findMissingRole(caller, route) {
       const { method, path } = splitRoute(route);
-      return hasRole(caller, findPolicy(method, path));
+      return findMissingRole(caller, findPolicy(method, path));
     },
     send(request, { content, ...call }) {
       const { method } = splitRoute(request.route);
