@@ -73,6 +73,7 @@ function fields(page: PageContext, state: FormState): Html {
     </div>
     <div
       hx-post="/ui/preview${address}"
+      hx-encoding="application/x-www-form-urlencoded"
       hx-trigger="input from:#action delay:150ms"
       hx-sync="this:replace"
       hx-select-oob="#effects,#same-as"
