@@ -304,6 +304,8 @@ test("the terminal and the log follow what happens to the sandbox elsewhere", as
 
   await change("changing", "pause");
   await page.getByText("The shell waits until the sandbox runs again.").waitFor();
+  await page.reload();
+  await page.getByText("The shell waits until the sandbox runs again.").waitFor();
   expect(await a.get("/v1/sandboxes/changing")).toMatchObject({ status: "PAUSED" });
   await change("changing", "resume");
   await expectOutput(page, "echo $own resumed", "second resumed");
@@ -362,7 +364,7 @@ test("the files' heading is live, and the guest is read again only after a start
   await page.close();
 });
 
-/** Names as the page shows them, in its order. printf reads the same escapes. */
+/** Names as the page shows them. printf reads the same escapes. */
 const NAMES = [
   ...["\\x20a", "%E9", "'\"<b>", "-rf", "\\\\xE9", "a", "a\\x0A", "a\\x20", "\uFFFD", "\\xE9"],
   ...["\\xEA", "\\xFF".repeat(255)],
@@ -386,6 +388,8 @@ test("every name is shown apart, and leads to its own file", async () => {
     await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
     await link(name).waitFor({ state: "detached" });
   };
+  const cutNames = `[...document.querySelectorAll("a.row")].filter((a) => a.scrollWidth > a.clientWidth)`;
+  expect(await page.evaluate(`${cutNames}.length`)).toBe(0);
   for (const [at, name] of NAMES.entries()) {
     await link(name).click();
     await page.getByText(`file ${at}`, { exact: true }).waitFor();

@@ -69,7 +69,7 @@ export function sandboxTerminal({ box, nodes, denial }: SandboxHead): Html {
         </div>
       </sandbox-terminal>`
     }
-    ${obstacle === undefined ? commandBox(commandLines.shell(box.sandbox_id), "Same as") : nothing}
+    ${obstacle === undefined ? commandBox(commandLines.shell(box.sandbox_id), "Shell") : nothing}
   </section>`;
 }
 
@@ -107,5 +107,5 @@ export const sandboxLog = ({ box, denial }: SandboxHead): Html =>
         : html`<h2>Log</h2>
             ${denial}`
     }
-    ${commandBox(commandLines.sandboxLog(box.sandbox_id), "Same as")}
+    ${commandBox(commandLines.sandboxLog(box.sandbox_id), "Log")}
   </section>`;

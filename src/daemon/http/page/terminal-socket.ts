@@ -116,7 +116,10 @@ export class TerminalSocket implements Viewer {
   /** The search also shows that this visitor may see the kept output. */
   async #continue(): Promise<ShellOutput | undefined> {
     const found = await this.#findShell();
-    if (typeof found !== "number") return void sendMessage(this.#deps.socket, found);
+    if (typeof found !== "number") {
+      sendMessage(this.#deps.socket, found);
+      return undefined;
+    }
     const output = this.#deps.outputs.get(this.#outputKey);
     if (output?.isReading !== true)
       return this.#read(await this.#send({ path: `/processes/${found}/output` }));
@@ -141,8 +144,10 @@ export class TerminalSocket implements Viewer {
 
   async #read(response: Response): Promise<ShellOutput | undefined> {
     const { socket, outputs, clock, terminal } = this.#deps;
-    if (!response.ok || response.body === null)
-      return void sendMessage(socket, { error: await readApiError(response) });
+    if (!response.ok || response.body === null) {
+      sendMessage(socket, { error: await readApiError(response) });
+      return undefined;
+    }
     const output = outputs.getOrInsertComputed(this.#outputKey, () => new ShellOutput(clock));
     output.attach(this);
     const hasGap = terminal.shell !== undefined;
