@@ -120,10 +120,11 @@ export function createUi(deps: UiDependencies): Hono & {
         return c.body(null);
       }
       if (view.jsonUrl !== undefined && wantsJson(c)) return c.redirect(view.jsonUrl, 303);
-      if (view.jsonUrl !== undefined && c.req.query("format") === "json")
-        return c.json(
-          await c.get("visitor").call<object>({ route: `GET ${view.jsonUrl}` as ApiRoute }),
-        );
+      if (view.jsonUrl !== undefined && c.req.query("format") === "json") {
+        // A list passes its whole query on to the API, which does not know this parameter.
+        const route = `GET ${withParameters(view.jsonUrl, { format: undefined })}` as ApiRoute;
+        return c.json(await c.get("visitor").call<object>({ route }));
+      }
       const { id } = c.get("session");
       const isLoad = c.req.method === "GET" && c.req.header("hx-request") === undefined;
       const notice = isLoad ? notices.get(id) : undefined;
