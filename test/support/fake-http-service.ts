@@ -475,6 +475,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       previewRedo: (id, request) => aRedoPreview(template(id), request),
       givenValues: () => [],
       showsValues: () => true,
+      assertRunnable: () => undefined,
       explain: async (id) => aTemplateWhy(template(id)),
       resolveRevision: () => ++revision,
       async build(request, context) {

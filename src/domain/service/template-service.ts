@@ -71,6 +71,8 @@ export interface TemplateService {
    * may run, and of the snapshots of its sandboxes.
    */
   showsValues(idOrName: string, caller: Caller): boolean;
+  /** @throws AppError forbidden if the caller may start no sandbox from the template or snapshot */
+  assertRunnable(id: string, caller: Caller): void;
   /**
    * Shows the request that a sandbox would be started with, without starting it.
    * @throws AppError template_not_found

@@ -11,15 +11,21 @@ import type { Visitor } from "../frame/visitor.ts";
 import { findTemplate, unlessRefused } from "../models/lookups.ts";
 import { runInputs, runOptions } from "../models/run-form.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
-import { type Action, noSubject } from "./action.ts";
+import { type Action, findRefusal, noSubject } from "./action.ts";
 import { isTemplateId, runDetached } from "./run-detached.ts";
 
 const MAX_SUGGESTIONS = 200;
+
+export const findRunObstacle = (
+  id: string,
+  { services, caller }: Pick<Visitor, "services" | "caller">,
+) => findRefusal(() => services.templates.assertRunnable(id, caller));
 
 const suggestTemplates = ({ services, caller }: Visitor) =>
   services.templates
     .list({ kind: "template", limit: MAX_SUGGESTIONS })
     .items.filter(({ status }) => status === "READY" || status === "PARTIALLY_READY")
+    .filter(({ template_id }) => findRunObstacle(template_id, { services, caller }) === undefined)
     .map((template) => {
       const { display_name: name, project, template_id } = template;
       // A project gets the names of other projects' templates already qualified.

@@ -15,6 +15,7 @@ import { sandboxName } from "../models/sandboxes.ts";
 import { describeFreedSpace } from "../models/template-disk.ts";
 import { templateName, templatePath } from "../models/templates.ts";
 import { type Action, type SubjectKind, actionLink, findRefusal } from "./action.ts";
+import { findRunObstacle } from "./run.ts";
 
 export const TEMPLATE: SubjectKind<TemplateInfo> = {
   section: "templates",
@@ -34,8 +35,10 @@ const run: Action<TemplateInfo, SandboxInfo> = {
   route: "POST /v1/sandboxes",
   label: "Run sandbox",
   tone: "primary",
-  findObstacle: (template) =>
-    isInService(template) ? undefined : `${templateName(template)} is ${template.status}`,
+  findObstacle: (template, visitor) =>
+    isInService(template)
+      ? findRunObstacle(template.template_id, visitor)
+      : `${templateName(template)} is ${template.status}`,
   describe: (template) => ({
     title: `Run a sandbox from ${templateName(template)}?`,
     effects: [

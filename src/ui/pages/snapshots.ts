@@ -4,7 +4,7 @@
 import { describeStatus, TEMPLATE_STATUSES, durationText } from "../../domain/index.ts";
 import type { LineageEntry, Page, SnapshotInfo, SortableSnapshot } from "../../domain/index.ts";
 import { actionLink } from "../actions/action.ts";
-import { RUN_ACTIONS } from "../actions/run.ts";
+import { RUN_ACTIONS, findRunObstacle } from "../actions/run.ts";
 import { SNAPSHOT_ACTIONS } from "../actions/snapshots.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -173,10 +173,11 @@ export function snapshotsPage({
 function actions(snapshot: SnapshotInfo, visitor: Visitor): Html {
   const { rollBack, deliver, copies, remove } = SNAPSHOT_ACTIONS;
   const run = { text: "Run sandbox", query: { template: snapshot.snapshot_id } };
-  const isReady = snapshot.status === "READY";
+  const mayRun =
+    snapshot.status === "READY" && findRunObstacle(snapshot.snapshot_id, visitor) === undefined;
   const template = findTemplate(visitor.services, snapshot.snapshot_id);
   return join([
-    isReady ? actionLink(RUN_ACTIONS.create, undefined, visitor, run) : nothing,
+    mayRun ? actionLink(RUN_ACTIONS.create, undefined, visitor, run) : nothing,
     ...[rollBack, deliver, copies].map((action) =>
       actionLink<SnapshotInfo>(action, snapshot, visitor),
     ),

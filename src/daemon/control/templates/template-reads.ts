@@ -15,6 +15,7 @@ import {
   imageInfo,
   isInService,
   isShared,
+  assertMayRun,
   mayRun,
   mayWorkIn,
   noticeView,
@@ -68,6 +69,7 @@ export interface TemplateReads extends Pick<
   | "storedRequest"
   | "givenValues"
   | "showsValues"
+  | "assertRunnable"
   | "renderRequest"
   | "replicas"
   | "resolveRevision"
@@ -207,6 +209,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       if (kind === "snapshot") return mayWorkIn(caller, { project, token_id });
       return mayRun(caller, templateNames(catalog, template_id));
     },
+    assertRunnable: (id, caller) => assertMayRun(caller, () => templateNames(catalog, id)),
     renderRequest: (id, request) =>
       renderRequest({ request_id: deps.random.uuid(), ...request }, stored(id), deps),
     replicas(id) {

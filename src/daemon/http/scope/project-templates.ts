@@ -124,6 +124,7 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
         .delete(own(id), { names: [id], ...options }, context)
         .catch(scope.withoutOtherUsers),
     listLostTags: (id, context) => templates.listLostTags(templateId(id), context),
+    assertRunnable: (id, caller) => templates.assertRunnable(templateId(id), caller),
     assertDeletable: (id) => templates.assertDeletable(own(id)),
     assertEditable: (id) => templates.assertEditable(own(id)),
     findImageRequest: (id) => templates.findImageRequest(own(id)),
