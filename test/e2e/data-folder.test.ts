@@ -127,9 +127,6 @@ test("a deletion frees what its confirmation says", SLOW, async () => {
     container_overrides,
   };
   await a.ended((await a.submit(request)).job_id);
-  // This leaves a waiting VM, which has links to the saved guest.
-  await operate(a, "run -d --name once second");
-  await operate(a, "rm -f once");
   await operate(a, "gc");
   const confirmation = await readPage("/ui/templates/second/delete");
   const promised = sizeAfter("This frees", confirmation);

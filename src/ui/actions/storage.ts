@@ -86,7 +86,12 @@ const applyRetention: Action<undefined, RetentionReport> = {
       effects: report ? retentionEffects(report) : ["The rule has an error."],
       verb: "Delete them",
       // The API reads the texts themselves, as it does for the command.
-      inputs: RETENTION_INPUTS.map(({ format: _format, ...input }) => input),
+      inputs: RETENTION_INPUTS.map(({ name, label, hint }) => ({
+        name,
+        label,
+        hint,
+        kind: "hidden",
+      })),
       initial: values,
       obstacle: report && findHeldBack(report),
     };
