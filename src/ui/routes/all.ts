@@ -26,6 +26,7 @@ import { registerCompat } from "./compat.ts";
 import { favicon, isTone } from "../frame/icons.ts";
 import type { Ui, UiContext, UiDependencies, UiEnv } from "./context.ts";
 import { layout, type PageContext } from "../frame/layout.ts";
+import { withParameters } from "../models/parameters.ts";
 import { problemPage } from "../pages/problem.ts";
 import { registerRetention } from "./retention.ts";
 import { openSession } from "../frame/session.ts";
