@@ -47,7 +47,7 @@ function sizeAfter(words: string, text: string): number {
 }
 
 /** Rounding and the catalog's own writes make the difference. */
-const near = (bytes = NaN) =>
+const near = (bytes = NaN): unknown =>
   expect.toSatisfy((found: number) => Math.abs(found - bytes) <= bytes / 50, `about ${bytes}`);
 
 const write = (path: string, mib: number) =>
