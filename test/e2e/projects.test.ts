@@ -199,7 +199,6 @@ describe("a token of another project", () => {
   it("learns nothing from any page or form", async () => {
     const fake = createFakeService();
     const { routes } = createUi({
-      services: fake.services,
       ...pageDeps(fake),
       signIns: openToAll,
       version: "",

@@ -73,6 +73,7 @@ export function pageDeps(
   return {
     api: createPageApi(ownApi),
     toCommandLine,
+    nodeId: services.nodeId,
     servicesFor: () => services,
     openForm,
     sandboxSockets,
@@ -533,7 +534,6 @@ export function createUiApp(
   const deps = pageDeps({ services: withMethods(sample, methods) }, guests, webhooks);
   const ui = createUi({
     ...deps,
-    services: withMethods(sample, methods),
     signIns: createPageSessions({ auth, clock: realClock, random: realRandom }),
     version: "0.1.0",
     clock: realClock,

@@ -1,5 +1,5 @@
 /** A field has its unit in its name, but an option takes values such as `2Gi` or `7d`. */
-import { durationText, formatBytes } from "../../domain/core.ts";
+import { exactSize, durationText, formatBytes } from "../../domain/core.ts";
 
 const MIB = 1024 ** 2;
 
@@ -10,16 +10,9 @@ export interface FieldUnit {
   readonly spell: (value: number) => string;
 }
 
-/** Uses the largest unit that needs no fraction. */
-export function spellBytes(bytes: number): string {
-  const units = ["B", "Ki", "Mi", "Gi", "Ti"];
-  const power = units.findLastIndex((_unit, power) => bytes % 1024 ** power === 0);
-  return bytes === 0 ? "0" : `${bytes / 1024 ** power}${units[power] ?? ""}`;
-}
-
 const UNITS: readonly (readonly [field: RegExp, unit: FieldUnit])[] = [
-  [/bytes(_per_s)?$/, { describe: formatBytes, spell: spellBytes }],
-  [/_mib$/, { describe: (mib) => formatBytes(mib * MIB), spell: (mib) => spellBytes(mib * MIB) }],
+  [/bytes(_per_s)?$/, { describe: formatBytes, spell: exactSize }],
+  [/_mib$/, { describe: (mib) => formatBytes(mib * MIB), spell: (mib) => exactSize(mib * MIB) }],
   [/_(s|seconds)$/, { describe: durationText, spell: durationText }],
   [/_millis$/, { describe: (millis) => `${millis} millicores`, spell: String }],
 ];

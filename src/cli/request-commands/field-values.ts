@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Argument, Option } from "commander";
 import { absoluteReference } from "../../client/sandboxes/image-source.ts";
 import {
+  exactSize,
   formatHttpRule,
   parseCpuMillis,
   parseMemoryMib,
@@ -11,7 +12,7 @@ import {
   toVolumeFields,
 } from "../../domain/core.ts";
 import type { HttpRule } from "../../domain/index.ts";
-import { findUnit, spellBytes } from "../kit/field-units.ts";
+import { findUnit } from "../kit/field-units.ts";
 import { volumeFlag } from "../sandboxes/mount-flag.ts";
 import { toNetworks } from "../sandboxes/sandbox-network.ts";
 import { listNodePorts } from "../sandboxes/run-flags.ts";
@@ -88,7 +89,7 @@ const parseMount = (text: string) =>
 
 /** The API reads a bare number as bytes, and an option reads it as MiB. */
 const spellMemory: Speller = (text) => [
-  spellBytes((parseMemoryMib(asText(text)) ?? refuse()) * 1024 ** 2),
+  exactSize((parseMemoryMib(asText(text)) ?? refuse()) * 1024 ** 2),
 ];
 
 /** The word `none` clears these lists of a project. */

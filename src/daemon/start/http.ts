@@ -114,7 +114,7 @@ export async function openListeners(
     api: createPageApi(ownApi),
     toCommandLine: deps.toCommandLine,
     sandboxSockets: sockets,
-    services,
+    nodeId: services.nodeId,
     servicesFor: createServicesFor(services),
     signIns: createPageSessions({ auth, clock, random }),
     version,

@@ -56,3 +56,10 @@ export const QUANTITIES = {
     expected: () => "must be bytes in a second, such as 500k or 20MiB",
   },
 } as const satisfies Record<string, Quantity>;
+
+/** Writes a size in the largest unit that needs no fraction, so that it is read as the same number. */
+export function exactSize(bytes: number): string {
+  const units = ["B", "Ki", "Mi", "Gi", "Ti"];
+  const power = units.findLastIndex((_unit, power) => bytes % 1024 ** power === 0);
+  return bytes === 0 ? "0" : `${bytes / 1024 ** power}${units[power] ?? ""}`;
+}

@@ -1,5 +1,6 @@
 /** The actions on a sandbox. */
 import {
+  exactSize,
   AppError,
   type DriverCapability,
   type ForkedSandbox,
@@ -25,7 +26,7 @@ import {
 } from "../../domain/index.ts";
 import { count } from "../frame/format.ts";
 import type { Visitor } from "../frame/visitor.ts";
-import { FORMATS, type Input, exactSize } from "../models/inputs.ts";
+import { FORMATS, type Input } from "../models/inputs.ts";
 import { unlessRefused } from "../models/lookups.ts";
 import { nodeChoices } from "../models/run-form.ts";
 import { TIMES, restEffects, runEffects, timeoutVerb } from "../models/sandbox-timeouts.ts";

@@ -1,5 +1,6 @@
 /** The actions on volumes and on their snapshots. */
 import {
+  exactSize,
   ANY_NODE,
   type NodeFact,
   type VolumeInfo,
@@ -16,7 +17,7 @@ import {
 } from "../../domain/index.ts";
 import { formatSize } from "../frame/format.ts";
 import type { Visitor } from "../frame/visitor.ts";
-import { FORMATS, type Input, copiesInput, exactSize } from "../models/inputs.ts";
+import { FORMATS, type Input, copiesInput } from "../models/inputs.ts";
 import { nodeChoices } from "../models/run-form.ts";
 import { type Volume, listHolders, volumePath, volumeReference } from "../models/volumes.ts";
 import { type Action, type SubjectKind, findRefusal, noSubject } from "./action.ts";

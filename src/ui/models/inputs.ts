@@ -130,14 +130,6 @@ export const copiesInput = (hint: string): Input => ({
   format: FORMATS.count,
 });
 
-/** Writes a size so that `FORMATS` read exactly the same number. */
-export function exactSize(bytes: number): string {
-  if (bytes === 0) return "0";
-  const units = ["Ti", "Gi", "Mi", "Ki"].map((name, at) => [name, 1024 ** (4 - at)] as const);
-  const [name, unit] = units.find(([, size]) => bytes % size === 0) ?? ["b", 1];
-  return `${bytes / unit}${name}`;
-}
-
 export const isSecretInput = ({ kind, isSecret }: Input): boolean =>
   isSecret ?? kind === "password";
 

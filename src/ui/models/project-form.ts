@@ -1,14 +1,7 @@
 /** The inputs for a project's limits, policy and permissions. */
 import { isDeepStrictEqual } from "node:util";
-import { durationText, type Project } from "../../domain/index.ts";
-import {
-  FORMATS,
-  type Fields,
-  type Input,
-  type InputValues,
-  exactSize,
-  readFields,
-} from "./inputs.ts";
+import { exactSize, durationText, type Project } from "../../domain/index.ts";
+import { FORMATS, type Fields, type Input, type InputValues, readFields } from "./inputs.ts";
 
 /** By their formats. */
 const WRITERS = {

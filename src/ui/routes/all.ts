@@ -2,22 +2,13 @@
  * The status page's application, mounted at `/ui`. Every page works without script, with links,
  * forms, and a redirect after each POST. Clients that request JSON are sent to the API.
  */
-import { AsyncLocalStorage } from "node:async_hooks";
 import { Hono } from "hono";
 import { csrf } from "hono/csrf";
 import { HTTPException } from "hono/http-exception";
 import { secureHeaders } from "hono/secure-headers";
 import type { ContentfulStatusCode } from "hono/utils/http-status";
 import { LRUCache } from "lru-cache";
-import {
-  AppError,
-  mapServices,
-  errorText,
-  isAppError,
-  type ApiRoute,
-  type Caller,
-} from "../../domain/index.ts";
-import type { Services } from "../../domain/index.ts";
+import { AppError, errorText, isAppError, type ApiRoute, type Caller } from "../../domain/index.ts";
 import { registerAccess } from "./access.ts";
 import { pagePath } from "./addresses.ts";
 import { loadAssets, type Asset, type Assets } from "../frame/assets.ts";
@@ -87,11 +78,10 @@ export function createUi(deps: UiDependencies): Hono & {
 } {
   const assets = loadAssets();
   const assetUrls = toAssetUrls(assets);
-  const scoped = new AsyncLocalStorage<Services>();
   /** By session. */
   const notices = new LRUCache<string, string>(NOTICES);
   const pageContext = (c: UiContext): PageContext => ({
-    nodeId: deps.services.nodeId,
+    nodeId: deps.nodeId,
     version: deps.version,
     now: deps.clock.now(),
     token: c.get("session").token,
@@ -105,9 +95,6 @@ export function createUi(deps: UiDependencies): Hono & {
   const uploadPaths: string[] = [];
   const ui: Ui = {
     ...deps,
-    services: mapServices(deps.services, (noun, name) =>
-      Reflect.get((scoped.getStore() ?? deps.services)[noun], name),
-    ),
     measure: createMeasure(deps.clock),
     notify: (c, text) => void notices.set(c.get("session").id, text),
     pageContext,
@@ -158,13 +145,13 @@ export function createUi(deps: UiDependencies): Hono & {
   app.use(csrf());
   app.use(async (c, next) => {
     if (typeof c.get("requestId") !== "string") c.set("requestId", deps.random.uuid());
-    c.set("session", openSession(c, deps.services.nodeId, deps.random));
+    c.set("session", openSession(c, deps.nodeId, deps.random));
     const { update } = c.env ?? {};
     if (update !== undefined) {
       c.set("caller", update.caller);
       c.set("from", update.from);
     }
-    const access = findAccess(c, deps.services.nodeId, deps.signIns);
+    const access = findAccess(c, deps.nodeId, deps.signIns);
     c.set("access", access);
     c.set("visitor", createVisitor(deps, c));
     if (access.name !== undefined) c.set("actor", `token:${access.name}`);
@@ -173,7 +160,7 @@ export function createUi(deps: UiDependencies): Hono & {
     if (away !== undefined) return away;
     c.header("cache-control", "no-store");
     c.header("vary", "accept");
-    await scoped.run(c.get("visitor").services, next);
+    await next();
     return undefined;
   });
   // Registered before the pages, because `new` is not an id.
@@ -210,7 +197,7 @@ export function createUi(deps: UiDependencies): Hono & {
   const site = new Hono<UiEnv>().route("/ui", app);
   return Object.assign(new Hono().route("/", app), {
     uploadPaths,
-    findVisitor: (cookies: string) => findVisitor(cookies, deps.services.nodeId, deps.signIns),
+    findVisitor: (cookies: string) => findVisitor(cookies, deps.nodeId, deps.signIns),
   });
 }
 
@@ -240,9 +227,9 @@ async function showProblem(ui: Ui, c: UiContext, thrown: Error): Promise<Respons
   if (error.code === "internal") ui.log.error("page: request failed", fields);
   else ui.log.debug("page: request refused", fields);
   if (c.get("session") === undefined) {
-    c.set("session", openSession(c, ui.services.nodeId, ui.random));
+    c.set("session", openSession(c, ui.nodeId, ui.random));
   }
-  c.set("access", c.get("access") ?? findAccess(c, ui.services.nodeId, ui.signIns));
+  c.set("access", c.get("access") ?? findAccess(c, ui.nodeId, ui.signIns));
   c.set("failure", thrown);
   if (c.get("requestId") === undefined) c.set("requestId", ui.random.uuid());
   c.set("visitor", c.get("visitor") ?? createVisitor(ui, c));

@@ -34,7 +34,7 @@ export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
   registerMatrix(app, ui);
   registerPreview(app, ui);
   app.get("/compat/:id", (c) => {
-    const row = findCompatRow(ui.services, c.req.param("id"));
+    const row = findCompatRow(c.get("visitor").services, c.req.param("id"));
     const json = `/v1/compat?template_id=${encodeURIComponent(row.template_id)}`;
     return ui.show(c, {
       title: `${status(row.overall).word}: compat of ${templateName(row)}`,
@@ -48,8 +48,9 @@ export function registerCompat(app: Hono<UiEnv>, ui: Ui): void {
 }
 
 function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/compat", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     await services.status.caughtUp?.();
     const nodes = services.nodes.list();
     const rows = Math.floor(CELLS / Math.max(nodes.length, 1));
@@ -77,7 +78,7 @@ function registerMatrix(app: Hono<UiEnv>, ui: Ui): void {
         status,
         upgrade: { form: readUpgrade(c), now: currentVersions(services) },
         path: pagePath(c),
-        visitor: c.get("visitor"),
+        visitor: visitor,
       }),
     });
   });
@@ -107,8 +108,8 @@ function currentVersions(services: Services): UpgradeForm {
 }
 
 function registerPreview(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/compat/preview", async (c) => {
+    const { services } = c.get("visitor");
     const form = readUpgrade(c);
     const given = Object.fromEntries(Object.entries(form).filter(([, value]) => value !== ""));
     const json = `/v1/compat/preview?${new URLSearchParams(given).toString()}`;

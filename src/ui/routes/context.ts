@@ -58,7 +58,7 @@ export interface SandboxSockets {
 }
 
 export interface UiDependencies {
-  readonly services: Services;
+  readonly nodeId: string;
   /** Returns the services, limited to what the caller may see. */
   readonly servicesFor: (caller: Caller) => Services;
   readonly api: PageApi;

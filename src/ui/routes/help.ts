@@ -16,7 +16,7 @@ export function registerHelp(app: Hono<UiEnv>, ui: Ui): void {
     }),
   );
   app.post("/settings", async (c) => {
-    keepSettings(c, ui.services.nodeId, readSettings(await readValues(c)));
+    keepSettings(c, ui.nodeId, readSettings(await readValues(c)));
     ui.notify(c, "Your settings were saved in this browser.");
     return c.redirect("/ui/help", 303);
   });

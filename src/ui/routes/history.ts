@@ -8,13 +8,13 @@ import { type GraphSubject } from "../models/graphs.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 
 async function readHistory(
-  ui: Ui,
   c: UiContext,
   subject: GraphSubject,
   range: HistoryRange,
 ): Promise<History> {
   const { sandbox, node, project } = subject;
-  if (sandbox === undefined) return ui.services.history.read({ range, node, project });
+  if (sandbox === undefined)
+    return c.get("visitor").services.history.read({ range, node, project });
   return c
     .get("visitor")
     .call({ route: "GET /v1/sandboxes/{id}/history", params: { id: sandbox }, query: { range } });
@@ -30,7 +30,7 @@ export function registerHistory(app: Hono<UiEnv>, ui: Ui): void {
     };
     const range = HISTORY_RANGES.find((range) => range === given("range")) ?? "hour";
     const title = `Use of ${subject.sandbox ?? subject.project ?? subject.node ?? "the cluster"}`;
-    const history = await readHistory(ui, c, subject, range);
+    const history = await readHistory(c, subject, range);
     return ui.show(c, {
       title,
       tone: "idle",

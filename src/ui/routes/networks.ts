@@ -25,7 +25,7 @@ export function registerNetworks(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.of("network", "list"),
       body: networksPage(
         takeListPage(
-          ui.services.networks.list(),
+          c.get("visitor").services.networks.list(),
           pagePath(c),
           (network) => [
             networkKey(network),

@@ -11,8 +11,9 @@ import { loadSandboxList } from "./sandboxes.ts";
 import { nodeStatus } from "../frame/status.ts";
 
 export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
   app.get("/nodes", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const nodes = services.nodes.list();
     const list = takeListPage(
       nodes,
@@ -26,11 +27,12 @@ export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
       section: "nodes",
       jsonUrl: "/v1/nodes",
       command: commandLines.nodes(),
-      body: nodesPage(nodes, list, clock.now()),
+      body: nodesPage(nodes, list, visitor.now),
     });
   });
   app.get("/nodes/:id", async (c) => {
     const visitor = c.get("visitor");
+    const { services } = visitor;
     const isOperator = visitor.caller.project === undefined;
     const { node_id: id, drained } = services.nodes.get(c.req.param("id"));
     const [list, contents] = await Promise.all([
@@ -51,6 +53,8 @@ export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
     });
   });
   app.get("/cluster", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     await services.status.caughtUp?.();
     const view = services.cluster.view();
     const isWell = view.quorum.available && view.divergence.length === 0;
@@ -60,7 +64,7 @@ export function registerNodes(app: Hono<UiEnv>, ui: Ui): void {
       section: "cluster",
       jsonUrl: "/v1/cluster",
       command: commandLines.cluster(),
-      body: clusterPage(view, services.artifacts.swarms(), createNames(services), c.get("visitor")),
+      body: clusterPage(view, services.artifacts.swarms(), createNames(services), visitor),
     });
   });
 }

@@ -13,7 +13,7 @@ import { nodeUse } from "../fragments/node-use.ts";
 const NEWEST_SANDBOXES = 6;
 
 export async function showOverview(ui: Ui, c: UiContext): Promise<Response> {
-  const { services } = ui;
+  const { services } = c.get("visitor");
   const { project } = c.get("access").caller ?? {};
   if (project !== undefined) return showProjectOverview(ui, c, project);
   const [use, newest] = await Promise.all([

@@ -10,7 +10,7 @@ export async function showProjectOverview(
   c: UiContext,
   project: string,
 ): Promise<Response> {
-  const { services } = ui;
+  const { services } = c.get("visitor");
   const [quota, usage, page] = await Promise.all([
     services.usage.quota(project),
     services.usage.report({ project }),

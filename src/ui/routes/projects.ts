@@ -14,8 +14,9 @@ const ROWS = 25;
 const COLUMNS: SortColumns<Project> = { Project: byText(({ name }) => name) };
 
 export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/projects", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const list = takeListPage(services.projects.list(), pagePath(c), ({ name }) => [name], {
       columns: COLUMNS,
       rows: ROWS,
@@ -32,13 +33,14 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
       section: "projects",
       jsonUrl: "/v1/projects",
       command: commandLines.of("project", "list"),
-      body: projectsPage({ ...list, items }, c.get("visitor")),
+      body: projectsPage({ ...list, items }, visitor),
     });
   });
   app.get("/projects/:name", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const project = services.projects.get(c.req.param("name"));
     const { name } = project;
-    const visitor = c.get("visitor");
     const isOperator = visitor.caller.project === undefined;
     const showsNodes = isOperator && (project.suspended ?? project.past_suspensions) !== undefined;
     const [quota, report, suspension, owned] = await Promise.all([

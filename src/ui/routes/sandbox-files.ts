@@ -64,7 +64,7 @@ async function showFiles<T>(
   const result = c.get("visitor").isUpdate ? undefined : await catchRefusal(read);
   if (isAppError(result, "forbidden")) throw result;
   // After the read, which may have resumed the sandbox.
-  const sandbox = readHead(ui, c, await fetchSandbox(c));
+  const sandbox = readHead(c, await fetchSandbox(c));
   const model = { ...readPlace(c), page: ui.pageContext(c), sandbox };
   const content = isAppError(result)
     ? unreadablePath(model, result.message)

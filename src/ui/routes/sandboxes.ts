@@ -32,7 +32,7 @@ import type { RowContext } from "../fragments/sandbox-row.ts";
 const readVisit = (ui: Ui, c: UiContext): Visit => ({
   url: c.req.url,
   needsToken: c.get("access").required,
-  nodeId: ui.services.nodeId,
+  nodeId: ui.nodeId,
 });
 
 const CONFIG_TIMEOUT_MS = 3_000;
@@ -48,9 +48,9 @@ async function fetchConfig(visitor: Visitor, box: SandboxInfo) {
   return visitor.call<SandboxConfig>(request, { signal }).catch(() => undefined);
 }
 
-export const readHead = (ui: Ui, c: UiContext, box: SandboxInfo): SandboxHead => ({
+export const readHead = (c: UiContext, box: SandboxInfo): SandboxHead => ({
   box,
-  nodes: ui.services.nodes.list(),
+  nodes: c.get("visitor").services.nodes.list(),
   denial: describeDenial(c, box),
   visitor: c.get("visitor"),
 });
@@ -60,7 +60,7 @@ export const readRowContext = async (
   ui: Ui,
   c: UiContext,
   measured: readonly SandboxInfo[],
-  names = createNames(ui.services),
+  names = createNames(c.get("visitor").services),
 ): Promise<RowContext> => ({
   names,
   use: await ui.measure(c.get("visitor"), measured),
@@ -77,7 +77,7 @@ export async function loadSandboxList(
   c: UiContext,
   node?: string,
 ): Promise<SandboxListModel> {
-  const { services } = ui;
+  const { services } = c.get("visitor");
   const path = pagePath(c);
   const query = readSandboxQuery(
     (name) => (name === "node" ? node : undefined) ?? c.req.query(name),
@@ -119,9 +119,10 @@ function registerList(app: Hono<UiEnv>, ui: Ui): void {
 }
 
 export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
   registerList(app, ui);
   app.get("/sandboxes/:id", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const box = await fetchSandbox(c);
     const id = box.sandbox_id;
     const denial = describeDenial(c, box);
@@ -136,24 +137,22 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
           ? ["graphScript", "terminalStyle", "terminalScript", "sandboxScript"]
           : ["graphScript"],
       body: sandboxPage({
-        ...readHead(ui, c, box),
-        config: denial === undefined ? await fetchConfig(c.get("visitor"), box) : undefined,
-        use: (await ui.measure(c.get("visitor"), [box])).get(id),
+        ...readHead(c, box),
+        config: denial === undefined ? await fetchConfig(visitor, box) : undefined,
+        use: (await ui.measure(visitor, [box])).get(id),
         names: createNames(services),
         visit: readVisit(ui, c),
-        now: clock.now(),
+        now: visitor.now,
       }),
     });
   });
   app.get("/sandboxes/:id/requests", async (c) => {
     const box = await fetchSandbox(c);
     const id = box.sandbox_id;
-    const { items } = await c
-      .get("visitor")
-      .call<{ items: LoggedRequest[] }>({
-        route: "GET /v1/sandboxes/{id}/requests",
-        params: { id },
-      });
+    const { items } = await c.get("visitor").call<{ items: LoggedRequest[] }>({
+      route: "GET /v1/sandboxes/{id}/requests",
+      params: { id },
+    });
     return ui.show(c, {
       title: `Requests of ${sandboxName(box)}`,
       tone: "idle",
@@ -161,7 +160,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
       // Each read of the requests is a row in the audit trail.
       isStatic: true,
       command: commandLines.of("sandbox", "requests", id),
-      body: requestsPage(box, listRequests(items, pagePath(c)), clock.now()),
+      body: requestsPage(box, listRequests(items, pagePath(c)), c.get("visitor").now),
     });
   });
 

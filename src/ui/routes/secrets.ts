@@ -8,7 +8,6 @@ import { pagePath } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 
 export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/secrets", (c) =>
     ui.show(c, {
       title: "Secrets",
@@ -18,7 +17,7 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.of("secret", "list"),
       body: secretsPage(
         takeListPage(
-          services.secrets.list(),
+          c.get("visitor").services.secrets.list(),
           pagePath(c),
           (secret) => [qualifiedName(secret.project, secret.name), ...secret.hosts],
           { columns: SECRET_COLUMNS },
@@ -28,6 +27,8 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
     }),
   );
   app.get("/secrets/:name", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const secret = await services.secrets.get(c.req.param("name"));
     const name = qualifiedName(secret.project, secret.name);
     const jsonUrl = `/v1/secrets/${encodeURIComponent(name)}`;
@@ -44,7 +45,7 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
       section: "secrets",
       jsonUrl,
       command: commandLines.of("secret", "info", name),
-      body: secretPage(secret, users, unanswered, c.get("visitor")),
+      body: secretPage(secret, users, unanswered, visitor),
     });
   });
 }

@@ -25,9 +25,9 @@ export function findVisitor(cookies: string, nodeId: string, signIns: SignIns): 
 }
 
 /** @throws AppError like `SignIns.signIn` */
-export function signIn({ signIns, services }: Ui, c: UiContext, token: string) {
+export function signIn({ signIns, nodeId }: Ui, c: UiContext, token: string) {
   const session = signIns.signIn(token, c.get("from") ?? "");
-  setCookie(c, signInCookieName(services.nodeId), session.secret, {
+  setCookie(c, signInCookieName(nodeId), session.secret, {
     ...ATTRIBUTES,
     secure: isSecure(c),
     maxAge: LIMITS.pageSessionMs / 1_000,
@@ -35,9 +35,9 @@ export function signIn({ signIns, services }: Ui, c: UiContext, token: string) {
   return session;
 }
 
-export function signOut({ signIns, services }: Ui, c: UiContext): void {
-  signIns.signOut(readSecret(c, services.nodeId));
-  deleteCookie(c, signInCookieName(services.nodeId), { path: "/ui", secure: isSecure(c) });
+export function signOut({ signIns, nodeId }: Ui, c: UiContext): void {
+  signIns.signOut(readSecret(c, nodeId));
+  deleteCookie(c, signInCookieName(nodeId), { path: "/ui", secure: isSecure(c) });
 }
 
 /** Signs the visitor in with the first token, which has just ended the access without tokens. */

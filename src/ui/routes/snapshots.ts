@@ -26,8 +26,9 @@ function toSandboxId({ sandboxes }: Services, idOrName: string | undefined): str
 }
 
 export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/snapshots", (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const path = pagePath(c);
     const query = readSnapshotQuery((name) => c.req.query(name));
     const names = createNames(services);
@@ -54,11 +55,13 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
         sorting,
         path,
         names,
-        visitor: c.get("visitor"),
+        visitor: visitor,
       }),
     });
   });
   app.get("/snapshots/:id", (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const snapshot = services.snapshots.get(c.req.param("id"));
     const id = snapshot.snapshot_id;
     const jsonUrl = `/v1/snapshots/${id}`;
@@ -72,7 +75,7 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui): void {
         snapshot,
         lineage: findLineage(services, id),
         names: createNames(services),
-        visitor: c.get("visitor"),
+        visitor: visitor,
       }),
     });
   });

@@ -1,6 +1,7 @@
 /** Page about storage and garbage collection. */
 import type { Hono } from "hono";
-import { isDiskFull, shareMeasurement } from "../../domain/index.ts";
+import { type Services, isDiskFull, shareMeasurement } from "../../domain/index.ts";
+import type { Visitor } from "../frame/visitor.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { storagePage } from "../pages/storage.ts";
@@ -8,18 +9,21 @@ import { createNames } from "../models/lookups.ts";
 
 const MAX_PLAN_AGE_MS = 10_000;
 
-export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
-  const findTemplateOf = (artifact_id: string) =>
-    services.templates.list({ artifact_id, kind: "template", limit: 1 }).items[0];
-  // A dry run makes every node examine its folders, so the updates of open pages share one.
-  const readPlan = shareMeasurement(clock, MAX_PLAN_AGE_MS, () =>
+/** A dry run makes every node examine its folders, so the updates of open pages share one. */
+const sharePlan = ({ services, clock }: Visitor) =>
+  shareMeasurement(clock, MAX_PLAN_AGE_MS, () =>
     services.artifacts.collectGarbage({ dryRun: true }, { requestId: "", actor: "page" }),
   );
+
+export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
+  const plans = new WeakMap<Services, ReturnType<typeof sharePlan>>();
   app.get("/storage", async (c) => {
     const visitor = c.get("visitor");
-    // This call refuses a project's visitor, who must not get the shared plan.
+    const { services } = visitor;
+    const findTemplateOf = (artifact_id: string) =>
+      services.templates.list({ artifact_id, kind: "template", limit: 1 }).items[0];
     const list = await services.storage.measure({ force: false });
+    const readPlan = plans.getOrInsertComputed(services, () => sharePlan(visitor));
     const plan = await readPlan({ force: !visitor.isUpdate });
     const isFull = list.items.some(isDiskFull);
     return ui.show(c, {

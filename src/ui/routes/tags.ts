@@ -9,8 +9,9 @@ import { pagePath } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 
 export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/tags", (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const list = takeListPage(
       allTags(services),
       pagePath(c),
@@ -23,10 +24,12 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
       section: "templates",
       jsonUrl: "/v1/tags",
       command: commandLines.of("tag", "list"),
-      body: tagsPage(list, c.get("visitor")),
+      body: tagsPage(list, visitor),
     });
   });
   app.get("/tags/:name", (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const tag = services.tags.get(c.req.param("name"));
     return ui.show(c, {
       title: `Tag ${tag.name}`,
@@ -34,7 +37,7 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
       section: "templates",
       jsonUrl: `/v1/tags/${encodeURIComponent(tag.name)}`,
       command: commandLines.of("tag", "info", tag.name),
-      body: tagPage(tag, c.get("visitor")),
+      body: tagPage(tag, visitor),
     });
   });
 }

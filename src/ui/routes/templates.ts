@@ -58,8 +58,9 @@ function requestText(services: Services, id: string): string {
 }
 
 export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
   app.get("/templates", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const filter = readFilter(c, readSorting(pagePath(c), TEMPLATE_COLUMNS));
     const json = new URL(c.req.url);
     json.searchParams.set("kind", "template");
@@ -75,11 +76,13 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
       body: templatesPage(
         services.templates.list({ ...filter.request, kind: "template" }),
         filter,
-        c.get("visitor"),
+        visitor,
       ),
     });
   });
   app.get("/templates/:id", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const template = services.templates.get(c.req.param("id"));
     if (template.kind === "snapshot") {
       return c.redirect(`/ui/snapshots/${template.template_id}${new URL(c.req.url).search}`, 303);
@@ -106,22 +109,26 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
         swarms: services.artifacts.swarms(),
         isOwn: maySee(c.get("access").caller, template),
         isStandalone: services.nodes.list().length < 2,
-        visitor: c.get("visitor"),
+        visitor: visitor,
       }),
     });
   });
   app.get("/jobs", async (c) => {
-    const filter = readFilter(c, readSorting(pagePath(c), listJobColumns(clock.now()), "-started"));
+    const visitor = c.get("visitor");
+    const { services } = visitor;
+    const filter = readFilter(c, readSorting(pagePath(c), listJobColumns(visitor.now), "-started"));
     return ui.show(c, {
       title: "Jobs",
       tone: "idle",
       section: "jobs",
       jsonUrl: "/v1/jobs",
       command: commandLines.jobs(),
-      body: jobsPage(services.jobs.list(filter.request), nameOfJob(services), filter, clock.now()),
+      body: jobsPage(services.jobs.list(filter.request), nameOfJob(services), filter, visitor.now),
     });
   });
   app.get("/jobs/:id", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const job = services.jobs.get(c.req.param("id"));
     const limit = c.req.query("log") === "all" ? 100_000 : MAX_LOG_LINES;
     const log = await readLog(services, job.job_id, limit);
@@ -131,7 +138,7 @@ export function registerTemplates(app: Hono<UiEnv>, ui: Ui): void {
       section: "jobs",
       jsonUrl: `/v1/jobs/${job.job_id}`,
       command: commandLines.watch(job),
-      body: jobPage(job, log, c.get("visitor")),
+      body: jobPage(job, log, visitor),
     });
   });
 }

@@ -25,9 +25,9 @@ const toQuery = ({ project, from, to, period }: UsageChoice) =>
   });
 
 export function registerUsage(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/usage", async (c) => {
     const visitor = c.get("visitor");
+    const { services } = visitor;
     const project = c.req.query("project")?.trim() || visitor.caller.project;
     const choice = { ...c.req.query(), project: project ?? "" };
     const query = toQuery(choice);

@@ -12,8 +12,9 @@ import { pagePath } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
 
 export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/volumes", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const { items, unanswered } = await services.volumes.list();
     const list = takeListPage(
       markDuplicates(items),
@@ -27,18 +28,20 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
       section: "volumes",
       jsonUrl: "/v1/volumes",
       command: commandLines.of("volume", "list"),
-      body: volumesPage(list, unanswered, createNames(services), c.get("visitor")),
+      body: volumesPage(list, unanswered, createNames(services), visitor),
     });
   });
   app.get("/volumes/:name", async (c) => {
-    const volume = await VOLUME.find(c.get("visitor"), c.req.param("name"), {});
+    const visitor = c.get("visitor");
+    const { services } = visitor;
+    const volume = await VOLUME.find(visitor, c.req.param("name"), {});
     return ui.show(c, {
       title: `Volume ${volume.name}`,
       tone: "idle",
       section: "volumes",
       jsonUrl: `/v1/volumes/${encodeURIComponent(volumeReference(volume))}`,
       command: commandLines.of("volume", "info", volumeReference(volume)),
-      body: volumePage(volume, createNames(services), c.get("visitor")),
+      body: volumePage(volume, createNames(services), visitor),
     });
   });
 }

@@ -13,8 +13,9 @@ import { status } from "../frame/status.ts";
 import { nodeWhy } from "../models/replicas.ts";
 
 export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
-  const { services } = ui;
   app.get("/artifacts/:id", async (c) => {
+    const visitor = c.get("visitor");
+    const { services } = visitor;
     const found = services.artifacts.get(c.req.param("id"));
     const id = found.artifact_id;
     const artifact = { ...found, provenance_status: await services.artifacts.provenanceStatus(id) };
@@ -24,7 +25,7 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
       section: "storage",
       jsonUrl: `/v1/artifacts/${id}`,
       command: commandLines.of("artifact", "info", id),
-      body: artifactPage(artifact, c.get("visitor")),
+      body: artifactPage(artifact, visitor),
     });
   });
   // The API itself does not accept the page's session.
@@ -33,16 +34,26 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
     return c.json(await c.get("visitor").call<object>(request));
   });
   app.get("/templates/:id/why", (c) =>
-    showWhy(ui, c, "templates", services.templates.get(c.req.param("id")).template_id),
+    showWhy(
+      ui,
+      c,
+      "templates",
+      c.get("visitor").services.templates.get(c.req.param("id")).template_id,
+    ),
   );
   app.get("/snapshots/:id/why", (c) =>
-    showWhy(ui, c, "snapshots", services.snapshots.get(c.req.param("id")).snapshot_id),
+    showWhy(
+      ui,
+      c,
+      "snapshots",
+      c.get("visitor").services.snapshots.get(c.req.param("id")).snapshot_id,
+    ),
   );
 }
 
 /** Reports on all nodes, or on the node that the address names. */
 async function showWhy(ui: Ui, c: UiContext, section: "templates" | "snapshots", id: string) {
-  const { services } = ui;
+  const { services } = c.get("visitor");
   const [href, node = ""] = [`/ui/${section}/${id}`, c.req.query("node")];
   const view = {
     section,

@@ -1,7 +1,8 @@
 /** Sends forms to the page, and checks what the services get. */
+import { exactSize } from "../../../src/domain/index.ts";
 import { expect, test } from "vitest";
 import { splitCommand } from "../../../src/ui/models/command-words.ts";
-import { FORMATS, exactSize } from "../../../src/ui/models/inputs.ts";
+import { FORMATS } from "../../../src/ui/models/inputs.ts";
 import { createUiApp, tplId } from "../../support/ui-site.ts";
 
 async function send(path: string, fields: Record<string, string>) {

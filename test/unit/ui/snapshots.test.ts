@@ -45,7 +45,6 @@ describe("the list", () => {
     const services = withMethods(service.services, { snapshots: fakeSnapshotReads(many) });
     const ui = createUi({
       ...pageDeps({ services }),
-      services,
       signIns: openToAll,
       version: "1",
       clock: realClock,
