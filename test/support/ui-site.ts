@@ -225,7 +225,8 @@ const uiCluster = () => {
   const view = aCluster();
   const since = ago(40);
   const leader = { template_id: tplId("d"), node_id: "node-1", epoch: 3, since, valid: true };
-  return { ...view, node_id: "node-1", leaders: [leader, ...view.leaders.slice(1)] };
+  const tokens = view.tokens.map((token) => ({ ...token, expires_at: ago(-3_600) }));
+  return { ...view, tokens, node_id: "node-1", leaders: [leader, ...view.leaders.slice(1)] };
 };
 
 /** One tag that moved and was rolled back, one that never moved, and one whose template is gone. */

@@ -1,6 +1,6 @@
 /** Dialogs, forms with and without script, and keyboard shortcuts. */
 import { expect, test } from "vitest";
-import { confirmAction, fillForm, pressButton } from "../support/page-forms.ts";
+import { confirmAction, fillForm } from "../support/page-forms.ts";
 import { READY_JOB, tplId } from "../support/ui-site.ts";
 import { live, useSampleSite } from "./sample-site.ts";
 

@@ -64,7 +64,9 @@ test("a failed job's bar stops where it failed, and a snapshot's job says what i
 
 test("the overview shows what the node uses, and draws its history", async () => {
   await page.goto(`${daemon.url}/ui/`);
-  expect(await text("#node-use tbody")).toMatch(/1 running\s+[\d.]+ .iB used · [\d.]+ .iB free/);
+  expect(await text('[aria-label="Use of the nodes"] tbody')).toMatch(
+    /1 running\s+[\d.]+ .iB used · [\d.]+ .iB free/,
+  );
   await page.locator("#graphs svg").nth(3).waitFor();
   await followLink(page, "Last day");
   await page.getByRole("heading", { name: "Use in the last day" }).waitFor();

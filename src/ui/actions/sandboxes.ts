@@ -243,7 +243,11 @@ const resize: Action<SandboxInfo> = {
   ...address("resize"),
   route: "POST /v1/sandboxes/{id}/resize",
   label: "Resize",
-  findObstacle: (box, visitor) => findProcessObstacle(box, visitor, assertRunning, "resize"),
+  findObstacle: (box, visitor) =>
+    findProcessObstacle(box, visitor, assertRunning, "resize") ??
+    (box.max_cpu_count === 1 && box.max_memory_mib === box.memory_mib
+      ? "it can have no other size: start a sandbox with --max-cpus or --max-memory"
+      : undefined),
   describe: (box) => ({
     title: `Resize ${sandboxName(box)}`,
     effects: [

@@ -9,6 +9,8 @@
     // A <details> stays as the visitor has left it. Only a refused form opens the group with the error.
     htmx_before_morph_attr: (element, { attrName, newValue }) =>
       attrName !== "open" || (newValue !== null && element.closest("#confirm") !== null),
+    // An update leaves a part alone that it has not read again.
+    htmx_before_morph_node: (_element, { newNode }) => !newNode.hasAttribute("data-unread"),
     // New content is enhanced before it is morphed, so that an unchanged part stays untouched.
     htmx_before_swap: (_element, { tasks }) => {
       for (const { fragment } of tasks) enhance(fragment);

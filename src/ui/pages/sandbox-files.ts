@@ -41,7 +41,7 @@ export function filesPage(sandbox: SandboxHead, address: string, content?: Html)
     <span>The sandbox has changed. <a href="${address}">Read its files again</a></span>
   </p>`;
   return html`<div id="sandbox-head">${sandboxHead(sandbox, filesTitle(sandbox))}</div>
-    <div id="${id}" hx-morph-skip>${content ?? outdated}</div>`;
+    <div id="${id}" ${content === undefined && html`data-unread`}>${content ?? outdated}</div>`;
 }
 
 /** Each folder of the path as a link. */

@@ -82,9 +82,7 @@ const PATHS = [
   ...["run", "volumes", "new-volume", "volumes/data/delete", "volumes/data/move", "doctor"].map(
     (path) => `/ui/${path}`,
   ),
-  ...["graphs?node=node-a", "graphs?sandbox=sb-4c1f&range=day", "node-use"].map(
-    (path) => `/ui/${path}`,
-  ),
+  ...["graphs?node=node-a", "graphs?sandbox=sb-4c1f&range=day"].map((path) => `/ui/${path}`),
   ...["projects", "new-project", "webhooks", "new-webhook"].map((path) => `/ui/${path}`),
   ...["", "/edit", "/delete"].flatMap((rest) => [
     `/ui/projects/acme${rest}`,
@@ -94,9 +92,7 @@ const PATHS = [
   `/ui/templates/${tplId("a")}/share`,
   `/ui/selected/templates/delete?id=${tplId("a")}&id=gone`,
   "/ui/selected/sandboxes/pause",
-  ...["networks", "networks/shop", "secrets", "secrets/key", "newest-sandboxes"].map(
-    (path) => `/ui/${path}`,
-  ),
+  ...["networks", "networks/shop", "secrets", "secrets/key"].map((path) => `/ui/${path}`),
   "/ui/help",
   "/ui/sign-in",
   "/ui/jobs/none",
