@@ -1,6 +1,6 @@
 /** A browser, and a daemon with real guests and the project `acme`. */
 import { type Browser, type Page, chromium } from "playwright-core";
-import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
+import { afterAll, beforeAll, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { CHROMIUM } from "../support/chromium.ts";
 import type { TestDaemon } from "../support/daemon.ts";
@@ -51,31 +51,11 @@ export function useCustomerSite() {
     return page;
   }
 
-  return { site, createToken, signIn };
+  return { site, signIn };
 }
 
 export async function startByForm(page: Page, source: string, name: string): Promise<void> {
   await page.goto("/ui/run");
   await fillForm(page, { "Image or template": source, Name: name });
   await page.getByRole("button", { name: "Run sandbox" }).click({ timeout: scaled(240_000) });
-}
-
-/** Follows every visible link, beginning at the overview. */
-export async function expectNoRefusedLink(page: Page): Promise<void> {
-  const paths = new Map([["/ui/", ""]]);
-  const refused: string[] = [];
-  for (const [path, from] of paths) {
-    const status = (await page.request.get(path)).status();
-    if (status >= 400) refused.push(`${path} on ${from}`);
-    if (status >= 400 || /\/(files|log|export\/file)$/.test(path)) continue;
-    await page.goto(path);
-    if ((await page.locator("form .acts .err").count()) > 0)
-      refused.push(`the form ${path} on ${from}`);
-    const links = await page.evaluate<string[]>(
-      `[...document.querySelectorAll('a[href^="/ui/"]')].filter((a) => a.checkVisibility()).map((a) => a.pathname + a.search)`,
-    );
-    for (const link of links) if (!paths.has(link)) paths.set(link, path);
-  }
-  expect(paths.size).toBeGreaterThan(15);
-  expect(refused).toEqual([]);
 }

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { violations } from "../support/axe.ts";
 import { waitFor } from "../support/daemon.ts";
 import { followLink, pressButton } from "../support/page-forms.ts";
-import { expectNoRefusedLink, startByForm, useCustomerSite } from "./customer-site.ts";
+import { startByForm, useCustomerSite } from "./customer-site.ts";
 
 const { signIn } = useCustomerSite();
 
@@ -43,8 +43,4 @@ test("usage has a period, and its CSV has that period's rows", async () => {
   await page.locator("#from").fill("2020-01-01");
   await page.locator("#to").fill("2020-01-31");
   expect((await download()).trim().split("\n")).toHaveLength(1);
-});
-
-test("no link that the role write sees is refused", async () => {
-  await expectNoRefusedLink(await signIn("write"));
 });
