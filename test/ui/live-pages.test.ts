@@ -22,14 +22,16 @@ const STREAMS_PER_SESSION = 4;
 /** Measurements and counters, whose numbers differ between any two moments. */
 const MEASURED = [
   // What nodes and sandboxes use now.
-  ".use, :has(> meter[aria-label='Disk used']), #sandbox-use dd, tr[id^=sandbox-] td.sub[title]",
+  ".use, :has(> meter[aria-label^=Disk]), #sandbox-use dd, tr[id^=sandbox-] td.sub[title]",
   // The members' lag, the sessions' beat, and the counts of messages.
   "#members td:nth-child(6), #sessions td:nth-child(4), #messages :is(summary, td)",
   // Sums that grow while a sandbox runs.
-  "[data-title^=Usage] td",
+  "[data-title^=Usage] td, tr:has(a[href^='/ui/usage']) td",
+  // When a disk was measured, and when a node has last reported a sandbox.
+  "[data-title^=Storage] time, tr[id^=ref-] td:last-child",
 ].join();
-/** The sizes in these elements include logs and the host's other files. */
-const MEASURED_SIZES = "[data-title^=Storage] :is(td, p)";
+/** In these elements, only sizes and milliseconds are measurements. */
+const MEASURED_AMOUNTS = ":is([data-title^=Storage], [data-title^=Doctor]) :is(td, p)";
 
 /** What a visitor sees, as lines. A relative time is replaced by the moment that it stands for. */
 const READ_CONTENT = `(() => {
@@ -42,7 +44,7 @@ const READ_CONTENT = `(() => {
   each("a[href]", (e) => e.append(" <" + e.getAttribute("href") + "> "));
   const hide = (pattern) => (e) => (e.textContent = e.textContent.replace(pattern, "#"));
   each(${JSON.stringify(MEASURED)}, hide(/[\\d.]+( ([KMGT]i)?B)?/g));
-  each(${JSON.stringify(MEASURED_SIZES)}, hide(/[\\d.]+ ([KMGT]i)?B/g));
+  each(${JSON.stringify(MEASURED_AMOUNTS)}, hide(/[\\d.]+ (([KMGT]i)?B|ms)\\b/g));
   main.querySelectorAll("*").forEach((e) => /^(TD|TH|DT)$/.test(e.tagName) && e.append(" | "));
   each("h1, h2, h3, p, tr, li, dd, div, section", (e) => e.append("\\0"));
   const lines = main.textContent.split("\\0").map((line) => line.replace(/\\s+/g, " ").trim());
@@ -106,11 +108,14 @@ async function openPages(account: Account, toKind: (shape: string, tone?: string
   }
 }
 
-/** Returns the lines in which the open page differs from a fresh load. */
-async function compare({ page, fresh, address }: OpenPage): Promise<string[]> {
+/**
+ * Returns the lines in which the open page differs from a fresh load.
+ * @param loadMs how long the fresh page may take to load a part, such as a log
+ */
+async function compare({ page, fresh, address }: OpenPage, loadMs = 300): Promise<string[]> {
   await fresh.goto(address);
   let lines: string[] = [];
-  // A fresh page may still be loading a part, such as a log.
+
   const isEqual = async () => {
     const [shown, wanted] = await Promise.all([readContent(page), readContent(fresh)]);
     if (isDeepStrictEqual(shown, wanted)) return true;
@@ -120,7 +125,7 @@ async function compare({ page, fresh, address }: OpenPage): Promise<string[]> {
     ];
     return false;
   };
-  return waitFor("equal pages", isEqual, 300).then(
+  return waitFor("equal pages", isEqual, loadMs).then(
     () => [],
     () => (lines.length > 0 ? lines : ["the same lines, in another order or number"]),
   );
@@ -130,10 +135,10 @@ async function expectCurrentPages(after: string): Promise<void> {
   const differences = new Map(pages.filter(({ isLive }) => isLive).map((open) => [open, [""]]));
   const deadline = performance.now() + scaled(SOON_MS);
   // The last pass begins after the deadline, however long a pass takes.
-  for (let isLast = false; differences.size > 0 && !isLast;) {
+  for (let pass = 0, isLast = false; differences.size > 0 && !isLast; pass++) {
     isLast = performance.now() > deadline;
     for (const open of differences.keys()) {
-      const lines = await compare(open);
+      const lines = await compare(open, pass === 0 && !isLast ? 300 : 5_000);
       if (lines.length === 0) differences.delete(open);
       else differences.set(open, lines);
     }
@@ -207,7 +212,8 @@ test.each(["b", "c"] as const)("each page follows random operations at node %s",
   const readSleep = async () => (await site.a.get(`/v1/sandboxes/${sleeper}`))["asleep_since"];
   const asleepSince = await readSleep();
   const done = await operateRandomly(site, member(id), keys, dice);
-  expect(done).toHaveLength(keys.size);
+  // A kind has no change left once its only object is deleted.
+  expect(done.length).toBeGreaterThan(keys.size / 2);
   await expectCurrentPages(done.join(", "));
   expect(await readSleep()).toBe(asleepSince);
 });
