@@ -210,12 +210,13 @@ test("a sandbox falls asleep while its pages are open", async () => {
 
 test.each(["b", "c"] as const)("each page follows random operations at node %s", async (id) => {
   const readSleep = async () => (await site.a.get(`/v1/sandboxes/${sleeper}`))["asleep_since"];
-  const asleepSince = await readSleep();
+  const asleepSince = await waitFor("the sleep", readSleep);
   const done = await operateRandomly(site, member(id), keys, dice);
   // A kind has no change left once its only object is deleted.
   expect(done.length).toBeGreaterThan(keys.size / 2);
-  await expectCurrentPages(done.join(", "));
+  // Updates leave the sandbox asleep. A fresh load of its files reads the guest, and so comes later.
   expect(await readSleep()).toBe(asleepSince);
+  await expectCurrentPages(done.join(", "));
 });
 
 test("each page follows the death of a node, and operations without that node", async () => {
