@@ -543,6 +543,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       assertDeletable: (id) => assertUnprotected(template(id)),
       assertEditable: (id) => void template(id),
       findImageRequest: () => undefined,
+      listAllowedNodes: () => [],
       resolve(request) {
         enter("resolve", request);
         const template = services.templates.get(request.template_id ?? "");

@@ -68,7 +68,6 @@ const pages: OpenPage[] = [];
 let operator: Account;
 let customer: Account;
 let sleeper = "";
-let auditRows = 0;
 
 const member = (id: "b" | "c") => site.members[id === "b" ? 0 : 1]!;
 const describePage = ({ account, address }: OpenPage) => `${address} as ${account.name}`;
@@ -149,9 +148,11 @@ async function expectCurrentPages(after: string): Promise<void> {
     expect(await open.page.evaluate("window.isFirstLoad"), describePage(open)).toBe(true);
 }
 
-async function countAuditRows(): Promise<number> {
+/** Leaves out the reading of logs, which a page begins anew whenever its sandbox does. */
+async function listAuditedActions(): Promise<string[]> {
   const read = ({ name }: Account) => site.a.items(`/v1/audit?actor=token:${name}&limit=500`);
-  return (await Promise.all([operator, customer].map(read))).flat().length;
+  const rows = (await Promise.all([operator, customer].map(read))).flat();
+  return rows.map((row) => String(row["action"])).filter((action) => !action.includes("/log"));
 }
 
 const waitForHealthy = (ids: string) =>
@@ -181,7 +182,6 @@ beforeAll(async () => {
   customer = await createAccount(site.a, "customer", "write", "acme");
   await openPages(operator, (shape, tone) => `${shape} ${tone}`);
   await openPages(customer, (shape) => shape);
-  auditRows = await countAuditRows();
 });
 
 test("the crawl has found a live page of each kind of object", () => {
@@ -211,10 +211,13 @@ test("a sandbox falls asleep while its pages are open", async () => {
 test.each(["b", "c"] as const)("each page follows random operations at node %s", async (id) => {
   const readSleep = async () => (await site.a.get(`/v1/sandboxes/${sleeper}`))["asleep_since"];
   const asleepSince = await waitFor("the sleep", readSleep);
+  const audited = await listAuditedActions();
+  expect(audited).toContain("POST /ui/sign-in");
   const done = await operateRandomly(site, member(id), keys, dice);
   // A kind has no change left once its only object is deleted.
   expect(done.length).toBeGreaterThan(keys.size / 2);
-  // Updates leave the sandbox asleep. A fresh load of its files reads the guest, and so comes later.
+  // Updates wake no sandbox, and write no audit row. A fresh load of files does both, so it is later.
+  expect(await listAuditedActions()).toEqual(audited);
   expect(await readSleep()).toBe(asleepSince);
   await expectCurrentPages(done.join(", "));
 });
@@ -242,12 +245,6 @@ test("each page follows the return of the nodes", async () => {
   await expectCurrentPages("the return of the nodes");
 });
 
-test("open pages have written no audit rows", async () => {
-  // The sign-ins have written these.
-  expect(auditRows).toBeGreaterThan(0);
-  expect(await countAuditRows()).toBe(auditRows);
-});
-
 test("every page says at once that a revocation or a suspension has ended its session", async () => {
   const expectEnded = async (account: Account) => {
     const timeout = scaled(AT_ONCE_MS);
@@ -255,7 +252,7 @@ test("every page says at once that a revocation or a suspension has ended its se
       .filter((open) => open.account === account)
       .map((open) =>
         open.page
-          .getByText("Your session has ended")
+          .locator("#offline", { hasText: "Your session has ended" })
           .waitFor({ timeout })
           .then(
             () => [],

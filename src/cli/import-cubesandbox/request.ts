@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import {
+  DEFAULT_RESOURCES,
   MAX_PROBE_TIMEOUT_MS,
   PROBE_DEFAULTS,
   ANNOTATIONS,
@@ -176,7 +177,10 @@ function toProcess(container: OldContainer) {
       variable?.key ? [{ key: variable.key, value: variable.value ?? "" }] : [],
     ),
     ...(working_dir ? { working_dir } : {}),
-    resources: { cpu: resources?.cpu || "2000m", mem: resources?.mem || "2000Mi" },
+    resources: {
+      cpu: resources?.cpu || DEFAULT_RESOURCES.cpu,
+      mem: resources?.mem || DEFAULT_RESOURCES.mem,
+    },
     r_limit: { no_file: openFilesLimit(container) },
     ...(dns_config ? { dns_config: filled(dns_config) } : {}),
     ...toProbe(container),

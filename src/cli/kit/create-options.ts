@@ -4,7 +4,12 @@
  */
 import { isIP } from "node:net";
 import { InvalidArgumentError, type Command } from "commander";
-import { BUILTIN_IMAGE, LOCAL_IMAGE_FORMS, PROBE_DEFAULTS } from "../../domain/core.ts";
+import {
+  BUILTIN_IMAGE,
+  DEFAULT_GUEST_SIZE,
+  LOCAL_IMAGE_FORMS,
+  PROBE_DEFAULTS,
+} from "../../domain/core.ts";
 import type { CreateFromImageRequest } from "../../domain/index.ts";
 import { collect } from "./context.ts";
 import type { CliIo } from "../../client/api/io.ts";
@@ -133,8 +138,13 @@ export function addCreateFlags(command: Command): Command {
       "--probe-path <path>",
       "path that must return a status from 200 to 399 (default: any response is enough)",
     )
-    .option("--cpu <millicores>", `processors ${CPU_UNIT}`, positive, 2_000)
-    .option("--memory <size>", "memory, such as 512m or 2g; a bare number is MiB", mebibytes, 2_000)
+    .option("--cpu <millicores>", `processors ${CPU_UNIT}`, positive, DEFAULT_GUEST_SIZE.cpuMillis)
+    .option(
+      "--memory <size>",
+      "memory, such as 512m or 2g; a bare number is MiB",
+      mebibytes,
+      DEFAULT_GUEST_SIZE.memoryMib,
+    )
     .option(
       "--with-cube-ca",
       "add the CubeEgress root CA to the image: the certificate of an egress proxy, which guests " +

@@ -1,5 +1,6 @@
 /** `tpl build`: makes a template from a Dockerfile. The translator is loaded when it is needed. */
 import { Option, type Command } from "commander";
+import { DEFAULT_GUEST_SIZE } from "../../domain/core.ts";
 import type { BuildFlags } from "./build-run.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { pair, port, positive } from "../kit/create-options.ts";
@@ -43,9 +44,14 @@ export function registerBuild(group: Command, context: CliContext): void {
       "--cpu <millicores>",
       `processors of the build and of sandboxes, ${CPU_UNIT}`,
       positive,
-      2_000,
+      DEFAULT_GUEST_SIZE.cpuMillis,
     )
-    .option("--memory <size>", "memory of both, such as 2g; a bare number is MiB", mebibytes, 2_000)
+    .option(
+      "--memory <size>",
+      "memory of both, such as 2g; a bare number is MiB",
+      mebibytes,
+      DEFAULT_GUEST_SIZE.memoryMib,
+    )
     .option(
       "--writable-layer-size <size>",
       "free space in the filesystem; a bare number is GiB (default: 10Gi)",

@@ -22,7 +22,7 @@ import type { FieldProblem } from "../base/errors.ts";
 import { changesFiles } from "./step-context.ts";
 import type { DriverCapability } from "../guest/driver/capabilities.ts";
 import { copiesProblems } from "../template/normalize.ts";
-import { parseCpuMillis, parseMemoryMib } from "../template/resource-text.ts";
+import { DEFAULT_RESOURCES, parseCpuMillis, parseMemoryMib } from "../template/resource-text.ts";
 import { BARE_MEMORY_DETAIL, CPU_DETAIL, MIN_GUEST_MEMORY_MIB } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import { STORAGE_FIELDS, type CreateFromImageRequest } from "../records/request-schema.ts";
@@ -32,7 +32,11 @@ import { assertNoProblems, toPlainDetail } from "../base/field-problems.ts";
 /** The image without any files. */
 export const SCRATCH = "scratch";
 
-const DEFAULTS = { writable_layer_size: "10Gi", cpu: "2000m", memory: "2000Mi" } as const;
+const DEFAULTS = {
+  writable_layer_size: "10Gi",
+  cpu: DEFAULT_RESOURCES.cpu,
+  memory: DEFAULT_RESOURCES.mem,
+} as const;
 
 /** Ids of guests in which steps run. Users cannot choose such an id for a sandbox. */
 const BUILD_GUEST = "build_";

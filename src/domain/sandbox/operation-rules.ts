@@ -1,5 +1,6 @@
 /** What a sandbox must be like for an operation. Its node enforces this, and the page asks first. */
 import { qualifiedName } from "../access/ownership.ts";
+import { type Role, reaches } from "../access/roles.ts";
 import { getArchitecture } from "../base/architectures.ts";
 import { AppError } from "../base/errors.ts";
 import { listVolumeNames } from "../guest/volumes/mount.ts";
@@ -65,14 +66,23 @@ export function assertMovable(info: SandboxInfo): void {
     throw new AppError("sandbox_unavailable", `sandbox ${id} cannot be moved now: ${note}`);
 }
 
-/** Returns the needs that follow from the sandbox itself, which no operator can overrule. */
-export const toOwnMoveNeeds = (info: SandboxInfo) =>
-  ({
+/**
+ * Returns what the sandbox needs of the node to which it moves.
+ * @param scope the nodes to which its template is limited
+ * @param namedBy the role of a caller who names the node
+ */
+export function toSandboxMoveNeeds(info: SandboxInfo, scope: readonly string[], namedBy?: Role) {
+  // An operator who names a node overrules the labels and the template's nodes.
+  const isForced = namedBy !== undefined && reaches(namedBy, "admin");
+  return {
     architecture: getArchitecture(info),
     hasRestartPolicy: hasRestartPolicy(info),
     isOfProject: info.project !== undefined,
     hidesLocalhost: info.hide_localhost,
-  }) satisfies Partial<MoveNeeds>;
+    labels: (isForced ? undefined : info.node_labels) ?? {},
+    scope: isForced ? [] : scope,
+  } satisfies Partial<MoveNeeds>;
+}
 
 /**
  * A guest's memory caches the state of its volumes, so restoring the memory would corrupt a volume

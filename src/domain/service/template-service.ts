@@ -61,6 +61,8 @@ export interface TemplateService {
    * template of another origin, or if its jobs are gone. @throws AppError template_not_found
    */
   findImageRequest(id: string): Partial<CreateFromImageRequest> | undefined;
+  /** The nodes to which the template is limited; empty for all, and for an unknown id. */
+  listAllowedNodes(id: string): readonly string[];
   /**
    * Values of environment variables and annotations that were given for the template, also if its
    * build failed. They are redacted for callers that may not see them.

@@ -6,7 +6,12 @@ import { architectureField } from "../base/architectures.ts";
 import { toGuestEgress } from "../guest/egress/guest-trust.ts";
 import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
 import { toGuestNetwork } from "../guest/egress/network-rules.ts";
-import { parseCpuMillis, parseMemoryMib } from "./resource-text.ts";
+import {
+  DEFAULT_GUEST_SIZE,
+  DEFAULT_RESOURCES,
+  parseCpuMillis,
+  parseMemoryMib,
+} from "./resource-text.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
 import type { GuestSpec } from "../guest/driver/runtime-driver.ts";
 import type {
@@ -102,8 +107,8 @@ function buildContainer(input: CreateRequestInput): ContainerSpec {
     envs: overrides.envs ?? sortedEnv(image.env),
     working_dir: overrides.working_dir ?? image.working_dir,
     resources: {
-      cpu: resources?.cpu ?? "2000m",
-      mem: resources?.mem ?? "2000Mi",
+      cpu: resources?.cpu ?? DEFAULT_RESOURCES.cpu,
+      mem: resources?.mem ?? DEFAULT_RESOURCES.mem,
       ...(resources?.limit === undefined ? {} : { limit: resources.limit }),
     },
     security_context: {
@@ -162,8 +167,8 @@ export function toGuestSpec(request: SandboxRequest, isolate = false): GuestSpec
     ...(request.egress && toGuestEgress(request.egress, env)),
     workingDir: container.working_dir || "/",
     ...userField(container.security_context?.["user"]),
-    cpuMillis: parseCpuMillis(container.resources?.cpu ?? "2000m") ?? 2_000,
-    memoryMib: parseMemoryMib(container.resources?.mem ?? "2000Mi") ?? 2_000,
+    cpuMillis: parseCpuMillis(container.resources?.cpu ?? "") ?? DEFAULT_GUEST_SIZE.cpuMillis,
+    memoryMib: parseMemoryMib(container.resources?.mem ?? "") ?? DEFAULT_GUEST_SIZE.memoryMib,
     ...(request.limits === undefined ? {} : { limits: request.limits }),
     ...(request.disk_sync === false && { skipsDiskSync: true }),
     ...(request.guest && { options: request.guest }),

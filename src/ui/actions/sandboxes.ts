@@ -22,7 +22,7 @@ import {
   noTargetError,
   refuseRecovery,
   suspendedError,
-  toOwnMoveNeeds,
+  toSandboxMoveNeeds,
 } from "../../domain/index.ts";
 import { count } from "../frame/format.ts";
 import type { Visitor } from "../frame/visitor.ts";
@@ -275,14 +275,13 @@ export const targetInput = (nodes: readonly NodeFact[]): Input => ({
   options: [["", "The least loaded node that fits"], ...nodeChoices(nodes)],
 });
 
-/** Judges the other nodes by what the sandbox needs wherever it goes. */
+/** Judges each other node as if the visitor had named it. */
 function judgeTargets(box: SandboxInfo, visitor: Visitor) {
+  const scope = unlessRefused(() => visitor.services.templates.listAllowedNodes(box.template_id));
   const needs = {
-    ...toOwnMoveNeeds(box),
+    ...toSandboxMoveNeeds(box, scope ?? [], visitor.caller.role),
     driver: findNode(box, visitor)?.driver,
     hasVolumes: listVolumeNames(box).length > 0,
-    labels: {},
-    scope: [],
   };
   const others = listNodes(visitor).filter(({ node_id }) => node_id !== box.node_id);
   const obstacles = others.map((node) => findMoveObstacle(node, needs));

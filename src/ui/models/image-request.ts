@@ -2,6 +2,7 @@
 import {
   BUILTIN_IMAGE,
   DEFAULT_COPIES,
+  DEFAULT_RESOURCES,
   LOCAL_IMAGE_FORMS,
   type CreateFromImageRequest,
   parseCpuMillis,
@@ -204,7 +205,9 @@ const merge = (base: Fields, over: Fields): Fields => ({
 /** Adds the form's fields to those that stay of the earlier request. */
 export function joinRequest(fields: Fields, earlier: ImageRequest = {}): Fields {
   const { exposed_ports: [port] = [], container_overrides: typed } = fields as ImageRequest;
-  const { kept } = splitRequest(earlier);
+  // Like the command, the form always names the resources.
+  const defaults = { container_overrides: { resources: DEFAULT_RESOURCES } };
+  const kept = merge(defaults, splitRequest(earlier).kept);
   // Like the command, the form probes the first port. An earlier request may have declined that.
   const isDeclined = earlier.exposed_ports?.length && !earlier.container_overrides?.probe;
   if (port !== undefined && !isDeclined)

@@ -15,6 +15,7 @@ import {
   projectField,
   qualifiedName,
   readPlatform,
+  templateScope,
   toTagNames,
   KeyedLock,
   type TemplatePurpose,
@@ -228,6 +229,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       const isOfUser = first?.variant_of === undefined && first?.purpose === undefined;
       return first?.operation === "CREATE" && isOfUser ? structuredClone(first.request) : undefined;
     },
+    listAllowedNodes: (id) => templateScope(records.get("template", id)),
     listLostTags(id, { caller }) {
       const template = records.get("template", templates.get(id).template_id);
       return toTagNames(listLostTags(records, template), caller?.project);

@@ -128,6 +128,7 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     assertDeletable: (id) => templates.assertDeletable(own(id)),
     assertEditable: (id) => templates.assertEditable(own(id)),
     findImageRequest: (id) => templates.findImageRequest(own(id)),
+    listAllowedNodes: (id) => templates.listAllowedNodes(scope.template(id).template_id),
     rename: async (id, name, context) => templates.rename(own(id), name, context),
     label: async (id, request, context) => templates.label(own(id), request, context),
     protect: async (id, isProtected, context) => templates.protect(own(id), isProtected, context),

@@ -13,11 +13,10 @@ import {
   getArchitecture,
   lacksKvm,
   leastLoaded,
-  reaches,
   templateScope,
   findCommonestNode,
   qualifiedName,
-  toOwnMoveNeeds,
+  toSandboxMoveNeeds,
 } from "../../../../domain/index.ts";
 import type { MovesDeps } from "./deps.ts";
 import type { MoveSubject } from "./move-rpc.ts";
@@ -41,17 +40,13 @@ export const namedNode = ({ node }: MoveOrder): string | undefined =>
 
 function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder): MoveNeeds {
   const { info } = sandbox ?? {};
-  // An operator who names a node overrules the labels and the template's nodes.
-  const isForced =
-    namedNode(order) !== undefined && reaches(order.caller?.role ?? "admin", "admin");
-  const template = isForced ? undefined : deps.records.get("template", info?.template_id ?? "");
+  const namedBy = namedNode(order) === undefined ? undefined : (order.caller?.role ?? "admin");
+  const scope = templateScope(deps.records.get("template", info?.template_id ?? ""));
   return {
     driver: sandbox && deps.driver.name,
-    ...(info && toOwnMoveNeeds(info)),
+    ...(info ? toSandboxMoveNeeds(info, scope, namedBy) : { labels: {}, scope }),
     hasVolumes: volumes.length > 0,
     isWanted: order.isWanted,
-    labels: (isForced ? undefined : info?.node_labels) ?? {},
-    scope: templateScope(template),
   };
 }
 
