@@ -155,7 +155,7 @@ test.each(PAGES)("%s (%s) is accessible, fits and violates no policy", async (na
   problems.length = 0;
   await page.setViewportSize({ width: 1280, height: 900 });
   await page.emulateMedia({ colorScheme: "light" });
-  await page.goto(sites[kind].url + path);
+  const response = await page.goto(sites[kind].url + path);
   expect(await page.title()).toContain("templatecenter");
   // Parts that load after the page must be there too.
   await page.locator('main [hx-trigger="load"]').first().waitFor({ state: "detached" });
@@ -175,5 +175,7 @@ test.each(PAGES)("%s (%s) is accessible, fits and violates no policy", async (na
   expect.soft(await layoutFaults(page)).toEqual([]);
   expect(await violations(page)).toEqual([]);
   expect(await overflow()).toBeLessThanOrEqual(0);
-  expect(problems.filter((text) => !text.includes("404"))).toEqual([]);
+  // The browser reports the status of a page that is a refusal.
+  const ownStatus = `a status of ${response?.status()}`;
+  expect(problems.filter((text) => !text.includes(ownStatus))).toEqual([]);
 });

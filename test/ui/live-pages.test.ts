@@ -169,7 +169,8 @@ const waitForHealthy = (ids: string) =>
 beforeAll(async () => {
   for (const sample of listSamples(site)) {
     // The other states arise from the operations, and each running guest slows the test.
-    if (/^(in use|with a volume|protected|shared|tagged|stopped)$/.test(sample.state)) continue;
+    if (/^(in use|with a volume|protected|shared|tagged|stopped|resizable)$/.test(sample.state))
+      continue;
     if (/^(nodes|jobs|cluster)$/.test(sample.kind)) continue;
     const key = await makeSample(site, sample);
     if (sample.state === "asleep") sleeper = key;

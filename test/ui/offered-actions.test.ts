@@ -34,6 +34,7 @@ const OUT_OF_REACH: Readonly<Record<string, string>> = {
   "/compat/:id/adopt": "needs a template that another guest image has booted",
   "/compat/resnapshot/resume": "needs a failed round of new snapshots",
   "/sandboxes/:id/recover": "needs a copy of a sandbox whose node has died",
+  "/storage/retention/apply": "needs a rule that is typed first, as in storage.test.ts",
   "/volumes/:id/recover": "needs a copy of a volume whose node has died",
 };
 
@@ -88,7 +89,7 @@ interface Field {
 const visitors: Visitor[] = [];
 const sent: Offer[] = [];
 const succeeded = new Set<Action>();
-/** The last download, which an upload sends back. */
+/** The first download, a small bundle, which an upload sends back. */
 let file = Buffer.alloc(0);
 
 const matches = (pattern: string, address: string) =>
@@ -236,8 +237,10 @@ async function sendForm({ visitor: { page }, action }: Offer, what: string): Pro
     page.locator("#send").click(),
   ]);
   if (response.status() < 400) {
-    if (download) file = await buffer(await (await download)!.createReadStream());
-    else
+    if (download) {
+      const content = await buffer(await (await download)!.createReadStream());
+      if (file.length === 0) file = content;
+    } else
       await page
         .locator(response.status() === 200 ? "#confirm:not(:has(#action))" : "#notice")
         .waitFor();

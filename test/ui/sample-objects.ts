@@ -126,6 +126,9 @@ export function listSamples(site: ClusterSite): Sample[] {
       protected: state === "protected",
     });
     await site.a.request("PUT", `/v1/templates/${id}/sharing`, { shared: state === "shared" });
+    if (state === "in use") return;
+    for (const { sandbox_id } of await site.a.items(`/v1/sandboxes?cluster=true&template=${id}`))
+      await operate("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
   };
 
   const kinds: Record<
@@ -152,6 +155,7 @@ export function listSamples(site: ClusterSite): Sample[] {
         async () => run({ volumes: [{ name: await volume(), path: "/data" }] }),
         isRunning,
       ],
+      resizable: [() => run({ cpus: 1, max_cpus: 2 }), isRunning],
       "on another node": [
         () => run({ node: "b" }, operate),
         (row) => isRunning(row) && row["node_id"] === "b",

@@ -206,7 +206,7 @@ test("a sandbox is moved, and comes back when its new node is emptied", async ()
   await followLink(page, "Drain");
   await page.getByLabel("Move its sandboxes and volumes away").check();
   await pressButton(page, "Drain node");
-  await page.getByText(/The moves have ended: 1 moved.*no sandboxes and no volumes/).waitFor();
+  await page.getByText(/The moves have ended: 1 moved.*no sandboxes and no volumes/s).waitFor();
   expect(await a.get("/v1/sandboxes/travels")).toMatchObject({ node_id: "a", moved_from: "b" });
   expect(await shell(a, "travels", "cat /note")).toBe("packed\n");
   await page.close();

@@ -37,7 +37,7 @@ const resourcePath = (kind: "template" | "snapshot" | "job", id: string): string
   `/ui/${kind}s/${encodeURIComponent(id)}`;
 
 /** Rows of a table, and ids in one of its cells. The JSON has all of them. */
-const MAX_LISTED = { rows: 100, ids: 20 };
+const MAX_LISTED = { rows: 100, users: 20, ids: 20 };
 
 /** Explains why an artifact is kept: its references, and the nodes that have it. */
 const artifactReport = (why: ArtifactWhy, names: Names, now: number): Html =>
@@ -174,7 +174,7 @@ const refTable = (list: RuntimeRefList, names: Names, now: number): Html =>
       : html`<p class="lead">
           ${count(list.count, "sandbox", "sandboxes")} ${list.count === 1 ? "uses" : "use"} it,
           whether running, paused or
-          stopped${Math.min(list.items.length, MAX_LISTED.rows) < list.count ? `; the first ${Math.min(list.items.length, MAX_LISTED.rows)} are shown` : ""}.
+          stopped${Math.min(list.items.length, MAX_LISTED.users) < list.count ? `; the first ${Math.min(list.items.length, MAX_LISTED.users)} are shown` : ""}.
         </p>`
   }
   ${
@@ -183,11 +183,11 @@ const refTable = (list: RuntimeRefList, names: Names, now: number): Html =>
       : table(
           "Users",
           ["Sandbox", "Node", "Reference", "Generation", "Since", "Last seen"],
-          list.items.slice(0, MAX_LISTED.rows).map(
+          list.items.slice(0, MAX_LISTED.users).map(
             (ref) =>
               html`<tr id="ref-${ref.node_id}-${ref.id}">
                 <th scope="row">
-                  ${ref.source === "driver" ? html`<a class="name" href="/ui/sandboxes/${encodeURIComponent(ref.sandbox_id)}">${names.sandbox(ref.sandbox_id)}</a>` : ref.sandbox_id}
+                  ${ref.source === "driver" ? html`<a class="name" href="/ui/sandboxes/${encodeURIComponent(ref.sandbox_id)}">${names.sandbox(ref.sandbox_id)}</a>` : html`<span class="name">${ref.sandbox_id}</span>`}
                 </th>
                 <td><a href="/ui/nodes/${ref.node_id}">${ref.node_id}</a></td>
                 <td>
@@ -224,5 +224,7 @@ export const templateUsers = (id: string, { services, now }: Visitor): Html =>
   report(
     `refs-${id}`,
     () => services.refs.list(id),
-    (list) => refTable(list, createNames(services), now),
+    (list) =>
+      html`${refTable(list, createNames(services), now)}
+      ${list.count > MAX_LISTED.users && html`<p class="pager"><a href="/ui/sandboxes?template=${id}">Show all</a></p>`}`,
   );

@@ -68,7 +68,7 @@ export const nodesPage = (
   })}`;
 
 /** What a project's visitors do not see. */
-export interface NodeInCluster {
+interface NodeInCluster {
   readonly view: ClusterView;
   /** What remains on the node, if it is drained. */
   readonly contents: NodeContents | undefined;

@@ -4,6 +4,7 @@ import { managingClientSchema } from "../../access/managing-client.ts";
 import { qualifiedName } from "../../access/ownership.ts";
 import { AppError } from "../../base/errors.ts";
 import { stringMapSchema } from "../../base/schema-fields.ts";
+import { exactSize } from "../../records/quantities.ts";
 
 const GIB = 1024 ** 3;
 export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * GIB } as const;
@@ -74,7 +75,10 @@ export const volumeMountsSchema = z
       "volume can have either one writer or many readers",
   );
 
-const sizeSchema = z.number().int().min(VOLUME_BYTES.min).max(VOLUME_BYTES.max);
+const sizeSchema = z
+  .int()
+  .min(VOLUME_BYTES.min, `must be at least ${exactSize(VOLUME_BYTES.min)}`)
+  .max(VOLUME_BYTES.max, `must be at most ${exactSize(VOLUME_BYTES.max)}`);
 
 const clientDataSchema = z
   .string()
