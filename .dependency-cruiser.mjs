@@ -45,7 +45,7 @@ const LAYERS = {
     "access artifacts content volumes",
     "chunks replicas",
     "builds bundles sandboxes",
-    "history leases networks pruning scheduler templates",
+    "disk-use history leases networks pruning scheduler templates",
     "ownership",
     "backups bucket mounts",
     "lifecycle",

@@ -13,13 +13,15 @@ function record(caller, method, path, body) {
 }
 
 // Requests to the node's own API.
-globalThis.Request = class extends Request {
+class RecordedRequest extends Request {
   constructor(url, init) {
     super(url, init);
     const { pathname, search } = new URL(this.url);
     record(init?.headers?.[CALLER_HEADER], this.method, pathname + search, init?.body);
   }
-};
+}
+// The type checker would take an assignment for a new declaration of `Request`.
+Object.assign(globalThis, { Request: RecordedRequest });
 
 // Requests to the node that has the object.
 const { end } = ClientRequest.prototype;

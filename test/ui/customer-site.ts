@@ -51,7 +51,7 @@ export function useCustomerSite() {
     return page;
   }
 
-  return { site, signIn };
+  return { site, createToken, signIn };
 }
 
 export async function startByForm(page: Page, source: string, name: string): Promise<void> {

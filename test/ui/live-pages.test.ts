@@ -52,6 +52,8 @@ const READ_CONTENT = `(() => {
   return [document.title, icon, ...lines.filter((line) => line !== "")];
 })()`;
 
+const HAS_ENDED = `document.querySelector("#offline:not([hidden])")?.textContent.startsWith("Your session has ended") === true`;
+
 interface OpenPage {
   readonly account: Account;
   readonly address: string;
@@ -137,7 +139,8 @@ async function expectCurrentPages(after: string): Promise<void> {
   for (let pass = 0, isLast = false; differences.size > 0 && !isLast; pass++) {
     isLast = performance.now() > deadline;
     for (const open of differences.keys()) {
-      const lines = await compare(open, pass === 0 && !isLast ? 300 : 5_000);
+      // A fresh load of its files wakes the sleeper, so a page may still be one update behind.
+      const lines = await compare(open, isLast ? SOON_MS / 2 : pass === 0 ? 300 : 5_000);
       if (lines.length === 0) differences.delete(open);
       else differences.set(open, lines);
     }
@@ -248,17 +251,18 @@ test("each page follows the return of the nodes", async () => {
 
 test("every page says at once that a revocation or a suspension has ended its session", async () => {
   const expectEnded = async (account: Account) => {
-    const timeout = scaled(AT_ONCE_MS);
+    const isRefused = async () => {
+      const headers = { authorization: `Bearer ${account.token}` };
+      return !(await fetch(`${site.a.url}/v1/templates`, { method: "HEAD", headers })).ok;
+    };
+    await waitFor("the pages' node to refuse the token", isRefused);
     const ended = pages
       .filter((open) => open.account === account)
       .map((open) =>
-        open.page
-          .locator("#offline", { hasText: "Your session has ended" })
-          .waitFor({ timeout })
-          .then(
-            () => [],
-            () => describePage(open),
-          ),
+        waitFor("the banner", () => open.page.evaluate<boolean>(HAS_ENDED), AT_ONCE_MS).then(
+          () => [],
+          () => describePage(open),
+        ),
       );
     expect((await Promise.all(ended)).flat()).toEqual([]);
   };

@@ -10,7 +10,7 @@ import {
   hasAdminToken,
   listRevocationWarnings,
 } from "../../domain/index.ts";
-import { newAccessToken } from "../fragments/new-tokens.ts";
+import { newAccessToken } from "./new-tokens.ts";
 import { FORMATS, type Input } from "../models/inputs.ts";
 import { sentence } from "../models/templates.ts";
 import { type Action, type SubjectKind, noSubject } from "./action.ts";

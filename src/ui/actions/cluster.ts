@@ -6,7 +6,7 @@ import {
   joinTokenState,
   lossSummary,
 } from "../../domain/index.ts";
-import { newJoinToken } from "../fragments/new-tokens.ts";
+import { newJoinToken } from "./new-tokens.ts";
 import { findQuorumObstacle } from "../models/cluster.ts";
 import { FORMATS } from "../models/inputs.ts";
 import type { Action, SubjectKind } from "./action.ts";

@@ -7,7 +7,7 @@ import {
   assertRemovable,
   contentsSummary,
 } from "../../domain/index.ts";
-import { lossList } from "../fragments/removal.ts";
+import { lossList } from "./loss-list.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import { findQuorumObstacle, listReadyOnlyAt, removalEffects } from "../models/cluster.ts";
 import { unlessRefused } from "../models/lookups.ts";

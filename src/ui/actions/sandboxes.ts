@@ -409,6 +409,14 @@ const remove: Action<SandboxInfo> = {
 
 /** In the order of their links. */
 export const SANDBOX_ACTIONS = {
-  ...{ pause, resume, stop, start, timeout },
-  ...{ resize, move, fork, recover, remove },
+  pause,
+  resume,
+  stop,
+  start,
+  timeout,
+  resize,
+  move,
+  fork,
+  recover,
+  remove,
 };

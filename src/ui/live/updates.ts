@@ -40,8 +40,8 @@ export async function* renderUpdates(deps: UpdateDeps): AsyncGenerator<string> {
       sentAt = now;
       yield "";
     } else {
-      const woken = Promise.withResolvers<void>();
-      wake = woken.resolve;
+      const woken = Promise.withResolvers<undefined>();
+      wake = () => woken.resolve(undefined);
       const timer = clock.after(Math.min(dueAt - now, SESSION_CHECK_MS), wake);
       await woken.promise;
       timer.cancel();

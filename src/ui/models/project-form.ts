@@ -73,7 +73,11 @@ const CEILINGS = [
   ),
 ];
 
-const lines = (name: string, label: string, hint: string): Input => ({
+const lines = <Name extends string>(
+  name: Name,
+  label: string,
+  hint: string,
+): Input & { name: Name } => ({
   name,
   label,
   hint: `${hint}; one per line`,
@@ -119,7 +123,7 @@ export const projectValues = ({ network, ...project }: Project): InputValues => 
       const value = project[name];
       return [name, typeof value === "number" ? write(value) : ""] as const;
     }),
-    ...PERMISSIONS.map(({ name }) => [name, [project[name] ?? []].flat().join("\n")] as const),
+    ...PERMISSIONS.map(({ name }) => [name, project[name]?.join("\n")] as const),
   ]),
 });
 

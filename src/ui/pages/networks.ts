@@ -5,7 +5,7 @@ import {
   networkKey,
   qualifiedName,
 } from "../../domain/index.ts";
-import { type Action, actionLink } from "../actions/action.ts";
+import { actionLink } from "../actions/action.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import { NETWORK_ACTIONS } from "../actions/networks.ts";
 import { sandboxStatus } from "../frame/status.ts";
@@ -59,7 +59,7 @@ const originPath = (project: string | undefined, origin: string): string =>
 
 const actions = (network: Network, visitor: Visitor, size = ""): Html =>
   join(
-    [pause, resume, fork, remove].map((action: Action<Network>) =>
+    [pause, resume, fork, remove].map((action) =>
       actionLink(action, network, visitor, { look: `${size} ${action.tone ?? ""}` }),
     ),
   );

@@ -17,7 +17,7 @@ const { takeSnapshot, resize, copies, move, recover, remove } = VOLUME_ACTIONS;
 const { copySnapshot, rollBack, removeSnapshot } = VOLUME_SNAPSHOT_ACTIONS;
 
 function snapshotRow(volume: Volume, snapshot: VolumeSnapshot, visitor: Visitor): Html {
-  const actions = [copySnapshot, rollBack, removeSnapshot].map((action: Action<unknown>) =>
+  const actions = [copySnapshot, rollBack, removeSnapshot].map((action: Action) =>
     actionLink(action, { volume, snapshot }, visitor, { look: `small ${action.tone ?? ""}` }),
   );
   return html`<tr id="snapshot-${snapshot.name}">

@@ -3,7 +3,7 @@ import { link, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { measureTemplate } from "../../../src/daemon/control/disk/template-use.ts";
+import { measureTemplate } from "../../../src/daemon/control/disk-use/template-use.ts";
 import { FileContentStore } from "../../../src/storage/content-store.ts";
 import { silentLog } from "../../support/ui-site.ts";
 

@@ -1,11 +1,15 @@
 /** Handles requests about what projects use of their quotas, and what they have consumed. */
-import { AppError, projectNameSchema, type UsageService } from "../../../domain/index.ts";
+import {
+  AppError,
+  projectNameSchema,
+  type QuotaStatus,
+  type UsageService,
+} from "../../../domain/index.ts";
 import { type CountDeps, readLimitUse } from "../limits/record-limits.ts";
-import type { Quotas } from "../quotas/quotas.ts";
 import type { UsageReports } from "./usage-reports.ts";
 
 interface UsageServiceDeps extends CountDeps {
-  readonly quotas: Pick<Quotas, "status">;
+  readonly quotas: { status(project: string): Promise<QuotaStatus> };
   readonly reports: Pick<UsageReports, "report">;
 }
 

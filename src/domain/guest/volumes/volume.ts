@@ -2,9 +2,9 @@
 import { z } from "zod";
 import { managingClientSchema } from "../../access/managing-client.ts";
 import { qualifiedName } from "../../access/ownership.ts";
+import { formatMebibytes } from "../../base/bytes.ts";
 import { AppError } from "../../base/errors.ts";
 import { stringMapSchema } from "../../base/schema-fields.ts";
-import { exactSize } from "../../records/quantities.ts";
 
 const GIB = 1024 ** 3;
 export const VOLUME_BYTES = { usual: 10 * GIB, min: 16 * 1024 ** 2, max: 200 * GIB } as const;
@@ -77,8 +77,8 @@ export const volumeMountsSchema = z
 
 const sizeSchema = z
   .int()
-  .min(VOLUME_BYTES.min, `must be at least ${exactSize(VOLUME_BYTES.min)}`)
-  .max(VOLUME_BYTES.max, `must be at most ${exactSize(VOLUME_BYTES.max)}`);
+  .min(VOLUME_BYTES.min, `must be at least ${formatMebibytes(VOLUME_BYTES.min / 1024 ** 2)}`)
+  .max(VOLUME_BYTES.max, `must be at most ${formatMebibytes(VOLUME_BYTES.max / 1024 ** 2)}`);
 
 const clientDataSchema = z
   .string()

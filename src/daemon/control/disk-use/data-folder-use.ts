@@ -11,7 +11,7 @@ import type { BuildDisks } from "../builds/build-disks.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { SPARE_FILE } from "./spare-space.ts";
+import { SPARE_FILE } from "../disk/spare-space.ts";
 
 const MAX_REUSE_MS = 60_000;
 

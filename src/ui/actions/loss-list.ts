@@ -1,3 +1,4 @@
+/** Lists what is lost with a node that is removed. */
 import {
   contentsNames,
   contentsSummary,
