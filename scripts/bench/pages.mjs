@@ -18,7 +18,7 @@ const RELEASE = "1db22f29";
 const SANDBOXES = 10_000;
 const STARTED_AT_ONCE = 16;
 /** Several browsers show each page, so that its cost stands out from that of the nodes alone. */
-const BROWSERS = 4;
+const BROWSERS = 8;
 /** A multiple of every period in which a page is loaded again. */
 const WINDOW_MS = 30_000;
 const SETTLE_MS = 12_000;
@@ -31,13 +31,14 @@ async function startSide(ending, image, main) {
   const { daemons, stop } = await startCluster(2, [], undefined, main);
   ending.defer(stop);
   const [first] = daemons;
-  const request = { source_image_ref: image, writable_layer_size: "64Mi" };
+  const container_overrides = { resources: { mem: "128Mi" } };
+  const request = { source_image_ref: image, writable_layer_size: "64Mi", container_overrides };
   const job = await first.finish(await first.call("POST", "/v1/templates/from-image", request));
   let started = 0;
   /** A node expects each new sandbox to take memory for a few seconds. */
   const start = () => {
     const { call } = daemons[started++ % daemons.length];
-    const wanted = { template_id: job.template_id, node: "self", memory: "64Mi" };
+    const wanted = { template_id: job.template_id, node: "self" };
     return until("memory for a sandbox", () =>
       call("POST", "/v1/sandboxes", wanted).catch((error) => {
         if (error.code !== "no_capacity") throw error;
@@ -49,7 +50,7 @@ async function startSide(ending, image, main) {
     while (started < SANDBOXES) await start();
   };
   await Promise.all(Array.from({ length: STARTED_AT_ONCE }, fill));
-  return { daemons, start, sandbox_id };
+  return { daemons, start, ids: { SANDBOX: sandbox_id, TEMPLATE: job.template_id } };
 }
 
 async function change({ daemons, start }, signal) {
@@ -65,7 +66,7 @@ async function measure(browser, side, path, isBusy) {
   await using ending = new AsyncDisposableStack();
   for (let count = 0; path !== undefined && count < BROWSERS; count++) {
     const page = await ending.use(await browser.newContext()).newPage();
-    await page.goto(side.daemons[0].url + path.replace("ID", side.sandbox_id));
+    await page.goto(side.daemons[0].url + path.replace(/[A-Z]+/, (name) => side.ids[name]));
   }
   const ended = new AbortController();
   const changing = isBusy ? change(side, ended.signal) : undefined;
@@ -79,7 +80,13 @@ async function measure(browser, side, path, isBusy) {
   return (1e6 * seconds) / WINDOW_MS;
 }
 
-const PATHS = ["/ui/", "/ui/sandboxes", "/ui/nodes/n0", "/ui/sandboxes/ID", "/ui/templates"];
+const PATHS = [
+  "/ui/",
+  "/ui/sandboxes",
+  "/ui/nodes/n0",
+  "/ui/sandboxes/SANDBOX",
+  "/ui/templates/TEMPLATE",
+];
 
 export async function benchPages() {
   await using ending = new AsyncDisposableStack();
@@ -106,7 +113,7 @@ export async function benchPages() {
           name: `${path} beside ${SANDBOXES} ${isBusy ? "changing" : "unchanged"} sandboxes`,
           ours: `${ours.toFixed(1)} ms a second`,
           reference: `${theirs.toFixed(1)} ms; the nodes alone: ${alone.map((ms) => ms.toFixed(1)).join(" and ")}`,
-          ratio: (ours / theirs).toFixed(2),
+          ratio: theirs > 0 ? (ours / theirs).toFixed(2) : "none",
           target: "at most 1",
           met: ours <= theirs,
         }),

@@ -181,9 +181,10 @@ export interface AccessTokenService {
 export interface RefService {
   /**
    * ACTIVE refs of a snapshot or template. Queries every node.
+   * @param limit at most this many are listed, but all are counted
    * @throws AppError template_not_found
    */
-  list(snapshotId: string): Promise<RuntimeRefList>;
+  list(snapshotId: string, limit?: number): Promise<RuntimeRefList>;
   /** The sandbox's newest ACTIVE ref. @throws AppError runtime_ref_not_found */
   findBySandbox(sandboxId: string): Promise<RuntimeRef>;
   /**

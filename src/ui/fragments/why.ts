@@ -174,7 +174,7 @@ const refTable = (list: RuntimeRefList, names: Names, now: number): Html =>
       : html`<p class="lead">
           ${count(list.count, "sandbox", "sandboxes")} ${list.count === 1 ? "uses" : "use"} it,
           whether running, paused or
-          stopped${Math.min(list.items.length, MAX_LISTED.users) < list.count ? `; the first ${Math.min(list.items.length, MAX_LISTED.users)} are shown` : ""}.
+          stopped${list.items.length < list.count ? `; the first ${list.items.length} are shown` : ""}.
         </p>`
   }
   ${
@@ -183,7 +183,7 @@ const refTable = (list: RuntimeRefList, names: Names, now: number): Html =>
       : table(
           "Users",
           ["Sandbox", "Node", "Reference", "Generation", "Since", "Last seen"],
-          list.items.slice(0, MAX_LISTED.users).map(
+          list.items.map(
             (ref) =>
               html`<tr id="ref-${ref.node_id}-${ref.id}">
                 <th scope="row">
@@ -223,7 +223,7 @@ export const templateWhy = (id: string, { services }: Visitor): Html =>
 export const templateUsers = (id: string, { services, now }: Visitor): Html =>
   report(
     `refs-${id}`,
-    () => services.refs.list(id),
+    () => services.refs.list(id, MAX_LISTED.users),
     (list) =>
       html`${refTable(list, createNames(services), now)}
       ${list.count > MAX_LISTED.users && html`<p class="pager"><a href="/ui/sandboxes?template=${id}">Show all</a></p>`}`,

@@ -7,7 +7,7 @@ import type { Ui, UiEnv } from "./context.ts";
 import { storagePage } from "../pages/storage.ts";
 import { createNames } from "../models/lookups.ts";
 
-const MAX_PLAN_AGE_MS = 10_000;
+const MAX_PLAN_AGE_MS = 60_000;
 
 /** A dry run makes every node examine its folders, so the updates of open pages share one. */
 const sharePlan = ({ services, clock }: Visitor) =>

@@ -37,6 +37,7 @@ export const refProtocol = defineProtocol({
         snapshot_id: id.optional(),
         sandbox_id: id.optional(),
         after: z.number().int().nonnegative().optional(),
+        limit: z.number().int().positive().max(MAX_REFS).optional(),
       }),
       response,
     },
@@ -56,8 +57,11 @@ export interface FoundRefs {
 }
 
 export interface ClusterRefs {
-  /** Finds ACTIVE refs on all nodes, ordered by node, then oldest first. */
-  find(filter: { templateId?: string; sandboxId?: string }): Promise<FoundRefs>;
+  /**
+   * Finds ACTIVE refs on all nodes, ordered by node, then oldest first.
+   * @param limit at most this many are listed, but all are counted
+   */
+  find(filter: { templateId?: string; sandboxId?: string }, limit?: number): Promise<FoundRefs>;
   /**
    * Acquires a ref on the node that the request names, or on this node. @throws AppError
    * node_not_found, and like `acquire` of runtime-refs.ts
@@ -94,13 +98,13 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
   const { refs, transport, members, nodes } = deps;
 
   const handlers: RpcHandlers<typeof refProtocol.methods> = {
-    list({ snapshot_id, sandbox_id, after = 0 }) {
+    list({ snapshot_id, sandbox_id, after = 0, limit = MAX_REFS }) {
       const found = refs.active({
         ...(snapshot_id === undefined ? {} : { templateId: snapshot_id }),
         ...(sandbox_id === undefined ? {} : { sandboxId: sandbox_id }),
       });
       const rest = found.filter((ref) => ref.id > after);
-      return { refs: rest.slice(0, MAX_REFS), count: found.length };
+      return { refs: rest.slice(0, limit), count: found.length };
     },
     async acquire({ request }) {
       deps.assertReplica(request.snapshot_id);
@@ -164,13 +168,15 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
     );
 
   return {
-    async find({ templateId, sandboxId }) {
+    async find({ templateId, sandboxId }, limit) {
       const filter = { snapshot_id: templateId, sandbox_id: sandboxId };
       const { responses, unanswered } = await callAll(members.nodes(), (nodeId) =>
-        listAll(nodeId, filter),
+        limit === undefined
+          ? listAll(nodeId, filter)
+          : client.call(nodeId, "list", { ...filter, limit }),
       );
       return {
-        refs: responses.flatMap((response) => response.refs),
+        refs: responses.flatMap((response) => response.refs).slice(0, limit),
         count: responses.reduce((sum, response) => sum + response.count, 0),
         unanswered,
       };

@@ -11,9 +11,9 @@ export interface RefServiceDeps {
 
 export function createRefService(deps: RefServiceDeps): RefService {
   return {
-    async list(id) {
-      const found = await deps.clusterRefs.find({ templateId: deps.templates.get(id).template_id });
-      const { refs, count, unanswered } = found;
+    async list(id, limit) {
+      const templateId = deps.templates.get(id).template_id;
+      const { refs, count, unanswered } = await deps.clusterRefs.find({ templateId }, limit);
       return { items: refs, count, unanswered };
     },
     async findBySandbox(sandboxId) {

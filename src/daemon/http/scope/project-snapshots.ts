@@ -44,11 +44,11 @@ export function projectSnapshots(scope: ProjectScope): Partial<SnapshotService> 
 /** Refs of other runtimes are the operator's, so a project only lists those of its sandboxes. */
 export function projectRefs(scope: ProjectScope): Partial<RefService> {
   return {
-    async list(id) {
+    async list(id, limit) {
       const list = await scope.services.refs.list(scope.templateId(id));
       const own = await scope.sandboxIds();
       const items = list.items.filter(({ sandbox_id }) => own.has(sandbox_id));
-      return { ...list, items, count: items.length };
+      return { ...list, items: items.slice(0, limit), count: items.length };
     },
   };
 }

@@ -35,3 +35,8 @@ it("lists all refs of all nodes", async () => {
   const found = await refsOfTwo().find({ templateId: "tpl-1" });
   expect(found).toEqual({ refs: [...held("a"), ...held("b")], count: 2 * MANY, unanswered: [] });
 });
+
+it("lists only the first refs if there is a limit, and counts all", async () => {
+  const found = await refsOfTwo().find({ templateId: "tpl-1" }, 20);
+  expect(found).toEqual({ refs: held("a").slice(0, 20), count: 2 * MANY, unanswered: [] });
+});
