@@ -206,14 +206,7 @@ describe("a token of another project", () => {
       random: realRandom,
       log: silentLog,
     });
-    const form = await other.open("GET", "/ui/templates/new");
-    const csrf = /name="csrf_token" value="([^"]+)"/.exec(await form.text())?.[1] ?? "";
-    const headers = {
-      accept: "text/html",
-      cookie: form.headers.get("set-cookie")?.split(";")[0] ?? "",
-      origin: daemon.url,
-      "content-type": "application/x-www-form-urlencoded",
-    };
+    const { csrf, headers } = await other.openSession();
     const pages = routes.filter(({ method, path }) => method !== "ALL" && !path.includes("assets"));
     expect(pages.length).toBeGreaterThan(80);
     for (const { method, path: pattern } of pages) {
@@ -305,20 +298,26 @@ describe("a project", () => {
     await owner.json("POST", `/v1/volumes/${ids.volume}/snapshots`, { name: "shown" });
     const paths = new Set(["sandboxes", "templates", "snapshots", "volumes", "tags", "webhooks"]);
     const commands: string[] = [];
+    const listCommands = (text: string) =>
+      [...text.matchAll(/data-copy="(templatecenter [^"]*)"/g)].map(([, command = ""]) => command);
     const isOfProject = (path: string) =>
       [PROJECT, ids.sandbox, ids.template, ids.snapshot].some((one) => path.includes(one));
     for (const path of paths) {
       const { text } = await operator.send("GET", `/ui/${path}`);
-      const found = text.matchAll(/data-copy="(templatecenter [^"]*)"/g);
-      commands.push(...[...found].map(([, command = ""]) => command));
+      commands.push(...listCommands(text));
       for (const [, link = ""] of text.matchAll(/<a\s[^>]*href="\/ui\/([^"?]*)"/g)) {
         if (isOfProject(link) && !/\/(files|log|use)\b/.test(link)) paths.add(link);
       }
     }
+    // A form has a command only when its required inputs are filled in.
+    const { csrf, headers } = await operator.openSession();
+    const copy = `/ui/preview/${[...paths].find((path) => /^volume-snapshots.*copy$/.test(path))}`;
+    const preview = await operator.send("POST", copy, `csrf_token=${csrf}&name=copy`, headers);
+    commands.push(...listCommands(preview.text));
     expect(commands).toEqual(
       expect.arrayContaining([
         `templatecenter sandbox delete ${ids.sandbox}`,
-        `templatecenter volume create --from ${PROJECT}/${ids.volume}:shown NAME`,
+        `templatecenter volume create copy --from ${PROJECT}/${ids.volume}:shown`,
         `templatecenter webhook delete ${PROJECT}/${ids.webhook}`,
         `templatecenter tag delete ${PROJECT}/${ids.tag}`,
       ]),
@@ -335,7 +334,7 @@ describe("a project", () => {
 
   it("is told on the page which templates and tags it cannot change", async () => {
     const isMarked = async (caller: Customer, path: string) =>
-      (await caller.send("GET", `/ui/${path}`)).text.includes("not-owned");
+      (await caller.send("GET", `/ui/${path}`)).text.includes("may use it but not change it");
     for (const list of ["templates", "tags"]) {
       expect(await isMarked(owner, `${list}/web`)).toBe(true);
       expect(await isMarked(owner, `${list}/${MARK}-app`)).toBe(false);

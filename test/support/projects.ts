@@ -51,6 +51,20 @@ export class Customer {
     });
   }
 
+  /** Opens a session on the page. A form's request needs its headers, and `csrf` as `csrf_token`. */
+  async openSession(): Promise<{ csrf: string; headers: Record<string, string> }> {
+    const form = await this.open("GET", "/ui/templates/new");
+    return {
+      csrf: /name="csrf_token" value="([^"]+)"/.exec(await form.text())?.[1] ?? "",
+      headers: {
+        accept: "text/html",
+        cookie: form.headers.get("set-cookie")?.split(";")[0] ?? "",
+        origin: this.#daemon.url,
+        "content-type": "application/x-www-form-urlencoded",
+      },
+    };
+  }
+
   /** Reads only the beginning of an event stream. */
   async send(...request: Parameters<Customer["open"]>): Promise<Answer> {
     const response = await this.open(...request);
