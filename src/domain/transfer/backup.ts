@@ -1,5 +1,5 @@
 /**
- * The content of a backup, and the responses of a restore. docs/operate/recovery.md describes the
+ * The content of a backup, and the responses of a restore. docs/reference/bundle.md describes the
  * file.
  */
 import { z } from "zod";
@@ -35,7 +35,12 @@ export function chooseBackupVersion(
   return content.hasVolumes ? BACKUP_VERSIONS.withVolumes : BACKUP_VERSIONS.plain;
 }
 
-/** Kinds of records in a backup. docs/operate/recovery.md says why the others are left out. */
+/**
+ * Kinds of records in a backup. Members and join tokens are left out, so that a restored cluster
+ * cannot pass for the original. Sessions, leaderships and the owners of sandboxes and volumes name
+ * the former nodes, and a restore makes new replicas. A restore only reads the bucket's folder,
+ * because the original cluster may still write there.
+ */
 export const BACKUP_KINDS = [
   "token",
   "project",
