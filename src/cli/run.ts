@@ -213,6 +213,7 @@ const HINT_FIELDS: Partial<Record<string, readonly [placeholder: string, field: 
   template_protected: ["TEMPLATE", "template_id"],
   template_has_no_ready_replica: ["TEMPLATE", "template_id"],
   tag_moved: ["TAG", "tag"],
+  tag_has_no_history: ["TAG", "tag"],
 };
 
 function findHint({ code, meta }: AppError): string | undefined {
@@ -256,6 +257,7 @@ const HINTS: Partial<Record<string, string>> = {
   template_protected: "remove the protection first: templatecenter tpl unprotect TEMPLATE",
   tag_not_found: "list them: templatecenter tag list",
   tag_moved: "see where it points: templatecenter tag info TAG",
+  tag_has_no_history: "choose a template yourself: templatecenter tag promote TAG TEMPLATE",
   name_taken: "move a name from one template to another: templatecenter tag promote NAME TEMPLATE",
   template_stale_needs_redo: "see which versions differ: templatecenter compat matrix",
   template_has_no_ready_replica: "see why: templatecenter tpl info TEMPLATE",

@@ -125,6 +125,8 @@ export interface Tag extends Owned {
   name: string;
   /** Ids of templates; the last is the current target. */
   history: string[];
+  /** The history without repetitions, and without the templates that rollbacks have withdrawn. */
+  standing: string[];
 }
 
 export interface Upload extends Owned {
@@ -251,8 +253,9 @@ export const findSourceById = (model: Model, id: string | undefined): Source | u
 
 export function pointTag(model: Model, project: string, name: string, templateId: string): void {
   const key = qualify(project, name);
-  const { history } = (model.tags[key] ??= { key, id: key, project, name, history: [] });
-  if (history.at(-1) !== templateId) history.push(templateId);
+  const tag = (model.tags[key] ??= { key, id: key, project, name, history: [], standing: [] });
+  if (tag.history.at(-1) !== templateId) tag.history.push(templateId);
+  tag.standing = [...tag.standing.filter((id) => id !== templateId), templateId];
 }
 
 /** A tag stays for as long as any template of its history exists. */

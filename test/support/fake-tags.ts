@@ -49,7 +49,9 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
     },
     async rollback(name, request, context) {
       enter("rollbackTag", { name, ...request }, context);
-      return set(name, rollbackTag(tags.get(name), change(name, request.expected_template_id)));
+      const find = (id: string) => templates.find((one) => one.template_id === id);
+      const back = change(name, request.expected_template_id);
+      return set(name, rollbackTag(tags.get(name), back, find));
     },
     async delete(name, context) {
       enter("deleteTag", name, context);

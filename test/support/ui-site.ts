@@ -253,8 +253,9 @@ function createTags(): TagRecord[] {
       step(`tpl-${"9".repeat(24)}`, 90_000, "socket"),
     ]),
     tag("stable", [
+      step(notebooks, 90_000, "token:ci"),
       step(web, 80_000, "token:ci"),
-      step(notebooks, 7_000, "page:1a2b3c4d"),
+      step(tplId("d"), 7_000, "page:1a2b3c4d"),
       step(web, 4_000, "token:a-very-long-name-of-a-token-of-the-release-robot", true),
     ]),
   ];

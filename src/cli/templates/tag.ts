@@ -6,6 +6,7 @@ import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { ownerLines } from "../kit/owner-text.ts";
 import { json, lines, table, sections } from "../kit/table.ts";
+import { newKey } from "../kit/template-args.ts";
 import { registerDurable, registerSleepAfter } from "./sandbox-defaults.ts";
 import { listAll } from "../../client/api/pages.ts";
 import type { Client } from "../../client/api/client.ts";
@@ -76,15 +77,13 @@ export function registerTag(program: Command, context: CliContext): void {
       }),
     );
   withJson(group.command("rollback").argument("<tag>", "its name"))
-    .description("point a tag to the previous template again")
+    .description("return a tag to its previous template; each further rollback goes further back")
     .option("--from <template>", "only if the tag points to this template now")
     .action(async (name: string, flags: MoveFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const body = flags.from === undefined ? {} : { expected_template_id: flags.from };
-        print(
-          await client.call("POST /v1/tags/{name}/rollback", { params: { name }, body }),
-          flags,
-        );
+        const request = { params: { name }, body, headers: { "idempotency-key": newKey() } };
+        print(await client.call("POST /v1/tags/{name}/rollback", request), flags);
       }),
     );
   group

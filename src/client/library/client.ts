@@ -1,4 +1,5 @@
 /** The client for users' programs. */
+import { randomUUID } from "node:crypto";
 import { type Client as ApiClient, createClient, findTarget } from "../api/client.ts";
 import { listAll } from "../api/pages.ts";
 import { createRestartRetry } from "../api/retry.ts";
@@ -86,9 +87,10 @@ export class Client {
     return toTemplate(await this.#connect(), template_id);
   }
 
-  /** Returns a tag to its previous template. */
+  /** Returns a tag to its previous template. Each further call goes further back. */
   async rollbackTag(name: string, body: Api.RollbackTagRequest = {}): Promise<Api.Tag> {
-    return this.call("POST /v1/tags/{name}/rollback", { params: { name }, body });
+    const headers = { "idempotency-key": randomUUID() };
+    return this.call("POST /v1/tags/{name}/rollback", { params: { name }, body, headers });
   }
 
   async getSnapshot(idOrName: string): Promise<Snapshot> {

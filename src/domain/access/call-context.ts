@@ -14,4 +14,6 @@ export interface CallContext {
    * instead of a job of its own.
    */
   readonly joins?: boolean;
+  /** The caller's own key, for a change that must recognize its repetition on every node. */
+  readonly idempotencyKey?: string | undefined;
 }

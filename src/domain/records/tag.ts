@@ -5,7 +5,9 @@
  */
 import { z } from "zod";
 import { isInService } from "./template.ts";
+import { maySeeTemplate, splitName, type Shareable } from "../access/ownership.ts";
 import { AppError } from "../base/errors.ts";
+import { LIMITS } from "../base/limits.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 
 /** Names are accepted wherever a template's id is, so they must not look alike. */
@@ -55,6 +57,7 @@ export const tagRecordSchema = z.looseObject({
   updated_at: z.string(),
 });
 export type TagRecord = z.infer<typeof tagRecordSchema>;
+type TagStep = TagRecord["history"][number];
 
 const templateId = z
   .string()
@@ -98,13 +101,29 @@ const HISTORY_KEPT = 50;
 export const isLastChange = (tag: TagRecord | undefined, changeId: string): boolean =>
   tag?.history.at(-1)?.change_id === changeId;
 
-function assertExpected(tag: TagRecord | undefined, { name, expected }: TagChange): void {
+/**
+ * Other moves may have followed the change before it is repeated. The id of a change can come from
+ * an idempotency key, and so expires with that key.
+ */
+export const isChangeApplied = (tag: TagRecord | undefined, { id, at }: TagChange): boolean =>
+  (tag?.history ?? []).some(
+    (step) =>
+      step.change_id === id && Date.parse(at) - Date.parse(step.at) < LIMITS.idempotencyTtlMs,
+  );
+
+export function tagMoved(tag: TagRecord | undefined, { name, expected }: TagChange): AppError {
   const current = tag?.template_id ?? null;
-  if (expected === undefined || expected === current) return;
   const where = current === null ? "there is no such tag" : `it points to ${current}`;
-  throw new AppError("tag_moved", `tag ${name} was not moved: ${where}`, {
+  const why = expected === undefined ? `another request has just moved it to ${current}` : where;
+  return new AppError("tag_moved", `tag ${name} was not moved: ${why}`, {
     meta: { tag: name, expected_template_id: expected, template_id: current },
   });
+}
+
+function assertExpected(tag: TagRecord | undefined, change: TagChange): void {
+  const { expected } = change;
+  if (expected !== undefined && expected !== (tag?.template_id ?? null))
+    throw tagMoved(tag, change);
 }
 
 function moved(
@@ -134,34 +153,76 @@ export function promoteTag(
   templateId: string,
   change: TagChange,
 ): TagRecord | undefined {
-  if (isLastChange(tag, change.id)) return undefined;
+  if (isChangeApplied(tag, change)) return undefined;
   assertExpected(tag, change);
   return tag?.template_id === templateId ? undefined : moved(tag, templateId, change, false);
 }
 
 /**
- * Gives the tag pointing to its previous target. A second rollback undoes the first.
- * @throws AppError tag_not_found, tag_moved, tag_has_no_history
+ * Lists the steps to which rollbacks lead one after another, if all their templates exist. A
+ * rollback withdraws every template that was promoted after its target, until that template is
+ * promoted again. The history alone says so, because every release writes the same history.
  */
-export function rollbackTag(tag: TagRecord | undefined, change: TagChange): TagRecord | undefined {
-  if (isLastChange(tag, change.id)) return undefined;
-  if (tag === undefined) throw new AppError("tag_not_found", `tag ${change.name} not found`);
-  assertExpected(tag, change);
-  return moved(tag, requirePreviousTarget(tag), change, true);
+export function listRollbackSteps({ history }: TagRecord): TagStep[] {
+  const seen = new Set<string>();
+  let standing: TagStep[] = [];
+  for (const step of history) {
+    const index = standing.findIndex(({ template_id }) => template_id === step.template_id);
+    // Earlier releases undo a rollback by another rollback, which counts as a promotion.
+    const isWithdrawn = index < 0 && seen.has(step.template_id);
+    // A target whose promotion has left the history is older than all the other steps.
+    if (step.rollback === true && !isWithdrawn) standing = standing.slice(0, Math.max(index, 0));
+    else if (index >= 0) standing.splice(index, 1);
+    standing.push(step);
+    seen.add(step.template_id);
+  }
+  return standing.slice(0, -1).reverse();
 }
 
-/** The template to which a rollback leads. */
-export const previousTarget = (tag: TagRecord): string | undefined =>
-  tag.history.at(-2)?.template_id;
+/** Returns undefined for a deleted template. */
+export type FindTagTarget = (templateId: string) => Shareable | undefined;
 
-/** @throws AppError tag_has_no_history */
-export function requirePreviousTarget(tag: TagRecord): string {
-  const before = previousTarget(tag);
-  if (before !== undefined) return before;
+/** Skips the templates that were deleted, or are no longer shared with the tag's project. */
+export const findRollbackStep = (tag: TagRecord, find: FindTagTarget): TagStep | undefined =>
+  listRollbackSteps(tag).find(({ template_id }) => {
+    const template = find(template_id);
+    return template !== undefined && maySeeTemplate(splitName(tag.name), template);
+  });
+
+/** Returns the id of the template to which a rollback leads. @throws AppError tag_has_no_history */
+export function requireRollbackTarget(tag: TagRecord, find: FindTagTarget): string {
+  const step = findRollbackStep(tag, find);
+  if (step !== undefined) return step.template_id;
+  const gone = new Set(listRollbackSteps(tag).map(({ template_id }) => template_id));
+  const withdrawn = new Set(tag.history.map(({ template_id }) => template_id)).difference(gone);
+  withdrawn.delete(tag.template_id);
+  const subject = (ids: Set<string>) =>
+    ids.size === 1 ? `${[...ids].join()} was` : `${ids.size} templates were`;
+  const reasons = [
+    gone.size > 0 ? `${subject(gone)} deleted or no longer shared` : [],
+    withdrawn.size > 0 ? `${subject(withdrawn)} withdrawn by a rollback` : [],
+  ].flat();
+  const why = reasons.join(", and ") || "it has never pointed to another template";
   throw new AppError(
     "tag_has_no_history",
-    `tag ${tag.name} has never pointed to another template than ${tag.template_id}`,
+    `tag ${tag.name} has no earlier template to return to from ${tag.template_id}: ${why}`,
+    { meta: { tag: tag.name, template_id: tag.template_id } },
   );
+}
+
+/**
+ * Gives the tag pointing to its previous template. Each further rollback goes further back.
+ * @throws AppError tag_not_found, tag_moved, tag_has_no_history
+ */
+export function rollbackTag(
+  tag: TagRecord | undefined,
+  change: TagChange,
+  find: FindTagTarget,
+): TagRecord | undefined {
+  if (isChangeApplied(tag, change)) return undefined;
+  if (tag === undefined) throw new AppError("tag_not_found", `tag ${change.name} not found`);
+  assertExpected(tag, change);
+  return moved(tag, requireRollbackTarget(tag, find), change, true);
 }
 
 export const notTaggable = (id: string, status: string): AppError =>

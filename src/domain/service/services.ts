@@ -221,8 +221,10 @@ export interface TagService {
    */
   promote(name: string, request: PromoteTagRequest, context: CallContext): Promise<TagRecord>;
   /**
-   * Points the tag to its previous target. A second rollback undoes the first.
-   * @throws AppError tag_not_found, tag_moved, tag_has_no_history, template_not_found, no_quorum
+   * Points the tag to the latest of its earlier templates that exists and was not withdrawn by a
+   * rollback. Fails with tag_moved if another request moves the tag at the same time.
+   * @throws AppError tag_not_found, tag_moved, tag_has_no_history, template_has_no_ready_replica,
+   *   no_quorum
    */
   rollback(name: string, request: RollbackTagRequest, context: CallContext): Promise<TagRecord>;
   /** Deletes the tag, but not its templates. @throws AppError tag_not_found, no_quorum */

@@ -8,7 +8,7 @@ import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
-import type { TagRecord } from "../records/tag.ts";
+import { findRollbackStep, type FindTagTarget, type TagRecord } from "../records/tag.ts";
 
 export const retentionPolicySchema = z.object({
   /** Usable templates to keep of each line; 0 keeps all. */
@@ -107,6 +107,8 @@ export function templateLine({
 export interface RetentionSight {
   readonly templates: Iterable<TemplateRecord>;
   readonly tags: Iterable<TagRecord>;
+  /** Also finds the templates that are not among `templates`. */
+  readonly findTemplate: FindTagTarget;
   /** Runtime refs of a template on all nodes, and when one was last acquired or released. */
   readonly use: (templateId: string) => {
     readonly count: number;
@@ -203,7 +205,7 @@ export function planRetention(
         plausible(template.created_at, sight.now) !== undefined,
     ),
   );
-  const tagged = taggedBy(sight.tags);
+  const tagged = taggedBy(sight);
   return templates
     .flatMap((template): RetentionItem[] => {
       const ttlMs = (template.expire_after_s ?? 0) * 1_000 || policy.unused_ttl_ms;
@@ -242,13 +244,17 @@ export function planRetention(
  * Maps template ids to the tags that need them: first those that would point there after a
  * rollback, then those that do. The name that a pull has given keeps no image.
  */
-function taggedBy(tags: Iterable<TagRecord>): Map<string, { name: string; reason: string }[]> {
+function taggedBy({
+  tags,
+  findTemplate,
+}: RetentionSight): Map<string, { name: string; reason: string }[]> {
   const needs = new Map<string, { name: string; reason: string }[]>();
-  for (const { name, template_id, history } of tags) {
-    const before = history.at(-2)?.template_id;
-    if (before !== undefined && history.at(-2)?.pulled_digest === undefined) {
+  for (const tag of tags) {
+    const { name, template_id, history } = tag;
+    const before = findRollbackStep(tag, findTemplate);
+    if (before !== undefined && before.pulled_digest === undefined) {
       const reason = `a rollback of tag ${name} needs it`;
-      needs.set(before, [{ name, reason }, ...(needs.get(before) ?? [])]);
+      needs.set(before.template_id, [{ name, reason }, ...(needs.get(before.template_id) ?? [])]);
     }
     if (history.at(-1)?.pulled_digest !== undefined) continue;
     needs.set(template_id, [...(needs.get(template_id) ?? []), { name, reason: `tag ${name}` }]);

@@ -4,14 +4,13 @@ import {
   type TemplateInfo,
   assertTaggable,
   ownReference,
-  previousTarget,
-  requirePreviousTarget,
+  requireRollbackTarget,
 } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import type { Visitor } from "../frame/visitor.ts";
 import type { Input, InputValues } from "../models/inputs.ts";
 import { findTag, findTemplate } from "../models/lookups.ts";
-import { pointsAt, tagPath } from "../models/tags.ts";
+import { findRollbackTarget, pointsAt, tagPath } from "../models/tags.ts";
 import { templatePath } from "../models/templates.ts";
 import { type Action, type SubjectKind, actionLink, findRefusal, noSubject } from "./action.ts";
 
@@ -118,9 +117,12 @@ const rollback: Action<TagRecord, TagRecord> = {
   route: "POST /v1/tags/{name}/rollback",
   label: "Roll back",
   findObstacle: (tag, { services }) =>
-    findRefusal(() => assertTaggable(services.templates.get(requirePreviousTarget(tag)))),
+    findRefusal(() => {
+      const target = requireRollbackTarget(tag, (id) => findTemplate(services, id));
+      assertTaggable(services.templates.get(target));
+    }),
   describe(tag, visitor, values) {
-    const before = previousTarget(tag);
+    const before = findRollbackTarget(tag, visitor.services);
     return {
       title: `Roll ${tag.name} back?`,
       effects:
@@ -128,7 +130,8 @@ const rollback: Action<TagRecord, TagRecord> = {
           ? []
           : [
               `Tag ${tag.name} points to ${pointsAt(tag.template_id, visitor.services)}.`,
-              `It will point to ${pointsAt(before, visitor.services)} again. Another rollback undoes this.`,
+              `It will point to ${pointsAt(before, visitor.services)} again.`,
+              "Another rollback goes further back. To undo this rollback, move the tag.",
               IF_UNCHANGED,
             ],
       tone: "danger",

@@ -4,11 +4,11 @@ import type { Visitor } from "../frame/visitor.ts";
 import { TAG_ACTIONS } from "../actions/tags.ts";
 import { count } from "../frame/format.ts";
 import { findTemplate } from "../models/lookups.ts";
-import { LIMITS, describeStatus, previousTarget } from "../../domain/index.ts";
+import { LIMITS, describeStatus } from "../../domain/index.ts";
 import type { TagRecord, TemplateInfo } from "../../domain/index.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
-import { tagPath } from "../models/tags.ts";
+import { findRollbackTarget, tagPath } from "../models/tags.ts";
 import { statusMark, timeAgo } from "../frame/bits.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { andMore } from "./lists.ts";
@@ -40,7 +40,7 @@ export function templateTags(template: TemplateInfo, visitor: Visitor): Html {
   const id = template.template_id;
   const { items: tags } = visitor.services.tags.list({ template_id: id, limit: LIMITS.pageMax });
   const here = tags.filter((tag) => tag.template_id === id);
-  const back = tags.filter((tag) => tag.template_id !== id && previousTarget(tag) === id);
+  const back = tags.filter((tag) => findRollbackTarget(tag, visitor.services) === id);
   return html`<div id="tags-${id}" class="answer">
     <p class="lead">
       ${here.length === 0 ? "No tag points to it, so sandboxes refer to it by its id." : `${count(here.length, "tag points", "tags point")} to it.`}
@@ -87,9 +87,9 @@ export const TAG_COLUMNS: SortColumns<TagRecord> = {
 export const tagTable = (tags: readonly TagRecord[], visitor: Visitor, sorting: Sorting): Html =>
   table(
     "Tags",
-    ["Tag", "Points to", "Status", "Before that", "Moved"],
+    ["Tag", "Points to", "Status", "Rolls back to", "Moved"],
     tags.map((tag) => {
-      const before = previousTarget(tag);
+      const before = findRollbackTarget(tag, visitor.services);
       const template = findTemplate(visitor.services, tag.template_id);
       return html`<tr id="tag-${tag.name}">
         <th scope="row"><a class="row" href="${tagPath(tag.name)}">${tag.name}</a></th>

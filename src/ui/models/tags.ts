@@ -1,9 +1,13 @@
 /** Texts about tags. */
-import type { Services } from "../../domain/index.ts";
+import { findRollbackStep, type Services, type TagRecord } from "../../domain/index.ts";
 import { findTemplate } from "./lookups.ts";
 import { templateName } from "./templates.ts";
 
 export const tagPath = (name: string): string => `/ui/tags/${encodeURIComponent(name)}`;
+
+/** Returns the id of the template to which a rollback would lead. */
+export const findRollbackTarget = (tag: TagRecord, services: Services): string | undefined =>
+  findRollbackStep(tag, (id) => findTemplate(services, id))?.template_id;
 
 /** Returns the template's name, and its id if that is different. */
 export function pointsAt(id: string, services: Services): string {

@@ -30,6 +30,13 @@ it("a tag can be promoted, listed, shown with its history, rolled back and delet
   ]);
   const back = await shell.run("tag rollback prod --from tpl-2");
   expect(back.out).toMatch(new RegExp(`^${TPL} .* rollback$`, "m"));
+  expect(calls().at(-1)?.context).toMatchObject({ idempotencyKey: expect.any(String) });
+  expect(await shell.run("tag rollback prod")).toMatchObject({
+    code: 4,
+    err:
+      `error: tag prod has no earlier template to return to from ${TPL}: tpl-2 was withdrawn by a rollback\n` +
+      "hint: choose a template yourself: templatecenter tag promote prod TEMPLATE\n",
+  });
   expect((await shell.run("tag rm prod")).out).toBe("tag deleted: prod\n");
   expect(calls()[1]).toMatchObject({
     name: "promoteTag",

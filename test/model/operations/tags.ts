@@ -1,5 +1,5 @@
 /** Operations on tags, which include the names of templates. */
-import { findSourceById, pointTag, qualify, remove } from "../model.ts";
+import { findSourceById, pointTag, qualify, remove, type Model, type Tag } from "../model.ts";
 import { isSdkRoute, onSource, operationsOn, sdkRoutes } from "../operation.ts";
 import { isTemplate } from "./templates.ts";
 
@@ -54,21 +54,26 @@ const rename = onSource({
   }),
 });
 
+const findReturn = ({ standing }: Tag, model: Model): number =>
+  standing.slice(0, -1).findLastIndex((id) => findSourceById(model, id) !== undefined);
+
 const rollBack = onTag({
   name: "roll back tag",
   weight: 6,
   routes: ["POST /v1/tags/{name}/rollback"],
   caller: "owner",
-  prefers: ({ history }) => history.length > 1,
+  // A rollback fails if the tag moves at the same time.
+  isExclusive: true,
+  prefers: ({ standing }) => standing.length > 1,
   plan: (tag, { model }) => ({
     params: [tag.name],
     body: {},
     uses: tag.history.map((id) => findSourceById(model, id)?.key),
-    refusals: ({ history }, now) =>
-      history.length < 2
-        ? ["tag_has_no_history"]
-        : [!findSourceById(now, history.at(-2)) && "template_not_found"],
-    apply: ({ history }) => history.push(history.at(-2)!),
+    refusals: (current, now) => [findReturn(current, now) < 0 && "tag_has_no_history"],
+    apply(current, now) {
+      current.standing.length = findReturn(current, now) + 1;
+      current.history.push(current.standing.at(-1)!);
+    },
   }),
 });
 

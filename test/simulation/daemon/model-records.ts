@@ -1,5 +1,13 @@
 /** Commands that create no templates: tags, labels, protection, retention, compat. */
-import { isUsed, removed, without, type Cluster, type State, type TemplateState } from "./model.ts";
+import {
+  ROLLBACK,
+  isUsed,
+  removed,
+  without,
+  type Cluster,
+  type State,
+  type TemplateState,
+} from "./model.ts";
 import { expectCode, has, pick, expectValue, type Act } from "./model-requests.ts";
 
 const TAGS = ["stable", "latest"];
@@ -26,26 +34,30 @@ export const promote: Act = async ({ state, cluster, node, choice: { first, seco
   return [now === id ? state : pointed(state, name, id)];
 };
 
-const pointed = (state: State, name: string, id: string): State => ({
+const pointed = (state: State, name: string, ...steps: string[]): State => ({
   ...state,
-  tags: { ...state.tags, [name]: [...(state.tags[name] ?? []), id] },
+  tags: { ...state.tags, [name]: [...(state.tags[name] ?? []), ...steps] },
 });
+
+/** Returns the latest earlier template that exists, and that no rollback has gone past. */
+function findReturn({ templates }: State, history: readonly string[] = []): string | undefined {
+  let standing: string[] = [];
+  for (const [index, id] of history.entries()) {
+    if (history[index - 1] === ROLLBACK) standing.length = standing.indexOf(id) + 1;
+    else if (id !== ROLLBACK) standing = [...standing.filter((other) => other !== id), id];
+  }
+  return standing.slice(0, -1).findLast((id) => id in templates);
+}
 
 export const rollbackTag: Act = async ({ state, cluster, node, choice: { second } }) => {
   const name = pick(TAGS, second);
   const history = state.tags[name];
-  const before = history?.at(-2);
+  const before = findReturn(state, history);
   const call = cluster.servicesAt(node).tags.rollback(name, {}, cluster.context("model"));
   const expected =
-    history === undefined
-      ? "tag_not_found"
-      : before === undefined
-        ? "tag_has_no_history"
-        : before in state.templates
-          ? "ok"
-          : "template_not_found";
+    history === undefined ? "tag_not_found" : before === undefined ? "tag_has_no_history" : "ok";
   const isBack = expectCode(`tag ${name} back`, await cluster.awaitResponse(call), expected);
-  return [isBack ? pointed(state, name, before ?? "") : state];
+  return [isBack ? pointed(state, name, ROLLBACK, before ?? "") : state];
 };
 
 export const deleteTag: Act = async ({ state, cluster, node, choice: { second } }) => {
@@ -94,7 +106,9 @@ export const retain: Act = async ({ state, cluster, node }) => {
       .map((one) => one.created_at)
       .sort()
       .at(-1) ?? "";
-  const needed = new Set(Object.values(state.tags).flatMap((history) => history.slice(-2)));
+  const needed = new Set(
+    Object.values(state.tags).flatMap((history) => [history.at(-1), findReturn(state, history)]),
+  );
   const due = made
     .filter((one) => one.created_at < newest)
     .map((one) => one.template_id)

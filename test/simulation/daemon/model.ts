@@ -50,9 +50,11 @@ export interface State {
   readonly sandboxes: Readonly<Record<string, Placed>>;
   /** Refs of another runtime that the daemons do not drive, by sandbox. */
   readonly refs: Readonly<Record<string, Placed>>;
-  /** Tag name → its targets, oldest first. */
+  /** Tag name → its targets, oldest first. `ROLLBACK` precedes the target of a rollback. */
   readonly tags: Readonly<Record<string, readonly string[]>>;
 }
+
+export const ROLLBACK = "rollback";
 
 export const emptyState = (members: readonly string[]): State => ({
   members,
@@ -312,7 +314,7 @@ export class Cluster {
     const tags = Object.fromEntries(
       [...state.records.list("tag")].map(({ name, history }) => [
         name,
-        history.map(({ template_id }) => template_id),
+        history.flatMap(({ template_id: id, rollback }) => (rollback ? [ROLLBACK, id] : id)),
       ]),
     );
     return { members: this.nodes.map(({ name }) => name), templates, snapshots, tags };

@@ -51,16 +51,18 @@ describe("a tag", () => {
   test("shows its history, and can be rolled back if it has not moved meanwhile", async () => {
     const { app, service } = createUiApp();
     const page = await markup("/ui/tags/stable");
-    expect(page.match(/<tr>/g)).toHaveLength(4);
+    expect(page.match(/<tr>/g)).toHaveLength(5);
     expect(page).toContain("Rolled back");
     const form = await openForm(app, "/ui/tags/stable/rollback");
+    expect(form.markup).toMatch(new RegExp(`It will point to [^<]*${notebooks}\\)? again`));
+    expect(form.markup).toContain(`tag rollback stable --from ${web}`);
     const again = await openForm(app, "/ui/tags/stable/rollback");
     const response = await form.send();
     expect(response.headers.get("location")).toBe("/ui/tags/stable");
     expect(service.tags.get("stable")?.template_id).toBe(notebooks);
     const late = await again.send();
     expect(late.status).toBe(409);
-    expect(await late.text()).toContain("The tag has moved.");
+    expect(await late.text()).toContain("it points to");
     expect(service.tags.get("stable")?.template_id).toBe(notebooks);
   });
 

@@ -6,6 +6,7 @@ import {
   type RetentionItem,
   type RetentionPolicy,
   SCANNED_PER_TURN,
+  TAGS_BY_TEMPLATE,
   type TemplateRecord,
   isDerived,
   isImage,
@@ -98,7 +99,10 @@ function retentionInput(deps: PlanDeps, templates: readonly TemplateRecord[]) {
   for (const job of listActiveJobs(records)) active.add(job.template_id);
   return {
     templates,
-    tags: records.list("tag"),
+    tags: new Set(
+      templates.flatMap(({ template_id }) => records.index(TAGS_BY_TEMPLATE).list(template_id)),
+    ),
+    findTemplate: (id: string) => records.get("template", id),
     use(id: string) {
       const use = { count: 0, lastUsedAt: "", saidAt: [] as string[] };
       const ids = [id, ...listVariantIds(records.get("template", id))];

@@ -1,4 +1,5 @@
 /** Changes tags, names, labels and protection of templates, without creating anything again. */
+import { hash } from "node:crypto";
 import {
   TEMPLATES_BY_NAME,
   AppError,
@@ -7,13 +8,17 @@ import {
   parseCommitRequest,
   parseStoredBuild,
   claimName,
+  findRollbackStep,
+  isChangeApplied,
   isForgotten,
   isLastChange,
+  listRollbackSteps,
   ownsName,
   nameSchema,
   promoteTag,
   relabel,
   rollbackTag,
+  tagMoved,
   tagNameSchema,
   timestampNow,
   hasName,
@@ -73,6 +78,10 @@ const newChange = (
   expected: typeof expected === "string" ? resolveId(deps.templates, expected) : expected,
 });
 
+/** Has the form of a UUID, which E2B's clients expect of a change's id. */
+const toChangeId = (idempotencyKey: string): string =>
+  hash("sha256", idempotencyKey).replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, "$1-$2-$3-$4-$5");
+
 export function createTagService(deps: TagDeps): TagService {
   const { catalog, records, templates } = deps;
   /** The record of a tag whose template was deleted stays only for a rollback. */
@@ -88,8 +97,9 @@ export function createTagService(deps: TagDeps): TagService {
   const write = async (
     { name, id: changeId }: TagChange,
     change: (tag: TagRecord | undefined) => TagRecord | undefined,
+    seen?: TagRecord,
   ): Promise<TagRecord> => {
-    let before: TagRecord | undefined;
+    let before = seen;
     const move = (current: TagRecord | undefined) => {
       if (!isLastChange(current, changeId)) before = current;
       return change(current);
@@ -97,7 +107,7 @@ export function createTagService(deps: TagDeps): TagService {
     const tag = await records.update("tag", name, move, FINAL);
     if (tag === undefined) throw new AppError("tag_not_found", `tag ${name} is gone`);
     // A deletion claims its template and then reads the tags, so one of the two sees the other.
-    if (await survivesDeletion(deps, tag.template_id)) return tag;
+    if ((await readSurvivor(deps, tag.template_id)) !== undefined) return tag;
     const undo = (current: TagRecord | undefined) =>
       isLastChange(current, changeId) ? (before ?? DELETE) : UNCHANGED;
     await records.update("tag", name, undo, FINAL);
@@ -127,12 +137,27 @@ export function createTagService(deps: TagDeps): TagService {
       });
     },
     async rollback(name, request, context) {
-      const change = newChange(deps, name, context, request.expected_template_id);
-      return write(change, (current) => {
-        const next = rollbackTag(current, change);
-        if (next !== undefined) templates.get(next.template_id);
+      const seen = await records.read("tag", name);
+      const { idempotencyKey: key } = context;
+      const asked = newChange(deps, name, context, request.expected_template_id);
+      const change = {
+        ...asked,
+        // A stored response does not cover a request that has ended with no_quorum or a crash.
+        id: key === undefined ? asked.id : toChangeId(key),
+      };
+      if (seen !== undefined && isChangeApplied(seen, change)) return seen;
+      const target = seen && (await readRollbackTarget(deps, seen));
+      const find = (id: string) => (id === target?.template_id ? target : undefined);
+      const move = (current: TagRecord | undefined) => {
+        // Two users who withdraw the same release at once must not go two releases back.
+        const hasMoved = !isLastChange(current, seen?.history.at(-1)?.change_id ?? "");
+        if (current !== undefined && hasMoved && !isChangeApplied(current, change))
+          throw tagMoved(current, change);
+        const next = rollbackTag(current, change, find);
+        if (next !== undefined && target !== undefined) assertTaggable(target);
         return next;
-      });
+      };
+      return write(change, move, seen);
     },
     async delete(name) {
       if (findTag(catalog, name) === undefined) throw notFound(name);
@@ -225,15 +250,33 @@ async function assertServes({ records, templates }: TagDeps, idOrName: string): 
   return id;
 }
 
-/** Waits for a deletion in progress, which gives way if it sees the template's new tag. */
-async function survivesDeletion({ records, clock }: TagDeps, templateId: string): Promise<boolean> {
+/**
+ * Waits for a deletion in progress, which gives way if it sees the template's new tag.
+ * @returns undefined if the template is gone or going
+ */
+async function readSurvivor(
+  { records, clock }: TagDeps,
+  templateId: string,
+): Promise<TemplateRecord | undefined> {
   const deadline = clock.monotonic() + DELETION.waitMs;
   for (;;) {
     const template = await records.read("template", templateId);
-    if (template?.status !== "DELETING") return template !== undefined;
-    if (clock.monotonic() >= deadline) return false;
+    if (template?.status !== "DELETING") return template;
+    if (clock.monotonic() >= deadline) return undefined;
     await clock.sleep(DELETION.pollMs);
   }
+}
+
+/** Reads from a quorum, so that no template is skipped only because this node does not know it yet. */
+async function readRollbackTarget(
+  deps: TagDeps,
+  tag: TagRecord,
+): Promise<TemplateRecord | undefined> {
+  for (const { template_id } of listRollbackSteps(tag)) {
+    const template = await readSurvivor(deps, template_id);
+    if (findRollbackStep(tag, (id) => (id === template_id ? template : undefined))) return template;
+  }
+  return undefined;
 }
 
 const edit = (

@@ -2,6 +2,7 @@ import { z } from "@hono/zod-openapi";
 import { defaultSleepAfterS, durableDefaultFields, isAppError } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
+import { findIdempotencyKey } from "../middleware/idempotency.ts";
 import {
   LabelTemplate,
   PromoteTag,
@@ -71,13 +72,15 @@ const rollback = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Move a tag back to its previous template",
+    summary: "Move a tag back to its previous template. Each further rollback goes further back",
     tag,
     body: RollbackTag,
     responses: toResponses("the tag's new state"),
   },
-  async ({ services }, c, { body }) =>
-    json(await services.tags.rollback(param(c, "name"), body, callContext(c))),
+  async ({ services }, c, { body }) => {
+    const context = { ...callContext(c), idempotencyKey: findIdempotencyKey(c) };
+    return json(await services.tags.rollback(param(c, "name"), body, context));
+  },
 );
 
 const remove = route(

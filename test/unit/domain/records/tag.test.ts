@@ -2,6 +2,7 @@ import { describe, expect, it } from "vitest";
 import {
   claimName,
   isForgotten,
+  listRollbackSteps,
   ownsName,
   nameSchema,
   promoteTag,
@@ -15,11 +16,14 @@ const change = (more: Partial<TagChange> = {}): TagChange => ({
   name: "web",
   id: `change-${++changes}`,
   actor: "me",
-  at: `2026-01-01T00:00:${String(changes).padStart(2, "0")}Z`,
+  at: `2026-01-01T00:00:${String(changes % 60).padStart(2, "0")}Z`,
   ...more,
 });
 const pointing = (...ids: string[]): TagRecord | undefined =>
   ids.reduce<TagRecord | undefined>((tag, id) => promoteTag(tag, id, change()) ?? tag, undefined);
+
+const exists = () => ({ kind: "template" }) as const;
+const back = (tag: TagRecord | undefined, move = change()) => rollbackTag(tag, move, exists);
 
 describe("a tag", () => {
   it("is created, moves, and records its targets with time and user", () => {
@@ -55,22 +59,45 @@ describe("a tag", () => {
     const once = change({ expected: "tpl-1" });
     const tag = promoteTag(pointing("tpl-1"), "tpl-2", once);
     expect(promoteTag(tag, "tpl-2", once)).toBeUndefined();
-    const back = change();
-    expect(rollbackTag(rollbackTag(tag, back), back)).toBeUndefined();
+    const withdrawal = change();
+    const after = back(tag, withdrawal);
+    expect(back(after, withdrawal)).toBeUndefined();
+    // Also after other moves.
+    expect(promoteTag(after, "tpl-2", once)).toBeUndefined();
+    const later = promoteTag(after, "tpl-3", change());
+    expect(back(later, withdrawal)).toBeUndefined();
+    // An idempotency key may be used again on another day.
+    expect(back(later, { ...withdrawal, at: "2026-01-03T00:00:00Z" })?.template_id).toBe("tpl-1");
   });
 
-  it("goes back one step, and forward again", () => {
-    const back = rollbackTag(pointing("tpl-1", "tpl-2"), change());
-    expect(back).toMatchObject({ template_id: "tpl-1" });
-    expect(back?.history.at(-1)).toMatchObject({ template_id: "tpl-1", rollback: true });
-    expect(rollbackTag(back, change())?.template_id).toBe("tpl-2");
-    expect(() => rollbackTag(pointing("tpl-1"), change())).toThrow(
-      expect.objectContaining({ code: "tag_has_no_history" }),
-    );
-    expect(() => rollbackTag(undefined, change())).toThrow(
-      expect.objectContaining({ code: "tag_not_found" }),
-    );
-    expect(() => rollbackTag(pointing("tpl-1", "tpl-2"), change({ expected: "tpl-1" }))).toThrow(
+  it.each([
+    ["a b c", "b a"],
+    ["a b c <b", "a"],
+    ["a b c <b <a", ""],
+    ["a b <a c", "a"],
+    ["a b <a b c", "b a"],
+    ["z a b a", "b z"],
+    // The rollback has skipped b, which a restore may have brought back.
+    ["z a b c <a", "z"],
+    // The promotion of a has left the history.
+    ["b <a c <a", ""],
+    // 0.5.0 undoes a rollback by another.
+    ["z a b <a <b", "a z"],
+    ["z a b <a <b <a", "z"],
+  ])("with the promotions and <rollbacks %j goes back to %j", (moves, expected) => {
+    const tag = pointing(...moves.split(" "))!;
+    const history = tag.history.map((step) => ({
+      ...step,
+      template_id: step.template_id.replace("<", ""),
+      rollback: step.template_id.startsWith("<"),
+    }));
+    const steps = listRollbackSteps({ ...tag, history });
+    expect(steps.map(({ template_id }) => template_id).join(" ")).toBe(expected);
+  });
+
+  it("is rolled back only if it exists, and points to the expected template", () => {
+    expect(() => back(undefined)).toThrow(expect.objectContaining({ code: "tag_not_found" }));
+    expect(() => back(pointing("tpl-1", "tpl-2"), change({ expected: "tpl-1" }))).toThrow(
       expect.objectContaining({ code: "tag_moved" }),
     );
   });
@@ -78,7 +105,7 @@ describe("a tag", () => {
   it("keeps fifty steps", () => {
     const tag = pointing(...Array.from({ length: 60 }, (_, index) => `tpl-${index % 2}`));
     expect(tag?.history).toHaveLength(50);
-    expect(rollbackTag(tag, change())?.template_id).toBe("tpl-0");
+    expect(back(tag)?.template_id).toBe("tpl-0");
   });
 
   it("is deleted with the last template of its history", () => {

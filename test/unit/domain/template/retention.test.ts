@@ -39,6 +39,11 @@ const tag = (name: string, ...ids: string[]): TagRecord => ({
   created_at: day(1),
   updated_at: day(1),
 });
+/** The tag prod after a rollback from the last of these templates. */
+const rolledBack = (...ids: string[]): TagRecord => {
+  const { history, ...rest } = tag("prod", ...ids, ids.at(-2)!);
+  return { ...rest, history: history.with(-1, { ...history.at(-1)!, rollback: true }) };
+};
 const plan = (
   policy: Partial<RetentionPolicy>,
   templates: readonly TemplateRecord[],
@@ -48,6 +53,7 @@ const plan = (
   const seen = {
     templates,
     tags: [],
+    findTemplate: (id: string) => templates.find(({ template_id }) => template_id === id),
     use: () => ({ count: 0, lastUsedAt: "" }),
     hasActiveJob: () => false,
     now: NOW,
@@ -156,7 +162,10 @@ describe("selected templates that stay, and why", () => {
     ["a rollback of tag prod needs it", {}, { tags: [tag("prod", "tpl-1", "tpl-2")] }],
     ["in use by 2 sandboxes", {}, { use: () => ({ count: 2, lastUsedAt: "" }) }],
     ["a job is working on it", {}, { hasActiveJob: (id) => id === "tpl-1" }],
-    ["", {}, { tags: [tag("prod", "tpl-1", "tpl-2", "tpl-3")] }],
+    ["a rollback of tag prod needs it", {}, { tags: [tag("prod", "tpl-1", "tpl-gone", "tpl-9")] }],
+    ["a rollback of tag prod needs it", {}, { tags: [rolledBack("tpl-1", "tpl-2", "tpl-9")] }],
+    ["", {}, { tags: [rolledBack("tpl-9", "tpl-1")] }],
+    ["", {}, { tags: [tag("prod", "tpl-1", "tpl-9", "tpl-3")] }],
   ])("%s", (why, change, sight) => {
     const items = plan(policy, [made(1, change), made(9)], sight);
     expect(items.map(({ template_id, kept_by }) => [template_id, kept_by])).toEqual([

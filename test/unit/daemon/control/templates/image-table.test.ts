@@ -147,6 +147,7 @@ it("only a name that was given keeps an image from expiring", async () => {
       {
         templates: records.list("template"),
         tags: records.list("tag"),
+        findTemplate: (id) => records.get("template", id),
         use: () => ({ count: 0, lastUsedAt: "" }),
         hasActiveJob: () => false,
         now: Date.parse(day(9)),

@@ -15,6 +15,7 @@ import {
 } from "../../../../../src/daemon/control/templates/tags.ts";
 import {
   toCapabilities,
+  type CallContext,
   type JobRecord,
   type TagService,
   type TagRecord,
@@ -141,16 +142,58 @@ describe("a tag", () => {
     expect((await promote("tpl-3", null)).template_id).toBe("tpl-3");
   });
 
-  it("rolls back by one step, but not to a deleted template", async () => {
-    await promote("tpl-1");
-    await promote("tpl-2");
-    expect((await tags.rollback("web", {}, me)).template_id).toBe("tpl-1");
+  const promoteAll = async (name = "web") => {
+    for (const template_id of ["tpl-1", "tpl-2", "tpl-3"])
+      await tags.promote(name, { template_id }, me);
+  };
+  const rollBack = async (context: CallContext = me) =>
+    (await tags.rollback("web", {}, context)).template_id;
+
+  it("goes further back with each rollback, and forward only by a promotion", async () => {
+    await promoteAll();
+    expect([await rollBack(), await rollBack()]).toEqual(["tpl-2", "tpl-1"]);
+    await expect(rollBack()).rejects.toMatchObject({
+      code: "tag_has_no_history",
+      message:
+        "tag web has no earlier template to return to from tpl-1: " +
+        "2 templates were withdrawn by a rollback",
+    });
+    await promote("tpl-3");
+    expect(await rollBack()).toBe("tpl-1");
+  });
+
+  it("skips deleted templates in a rollback, but stops at a failed template", async () => {
+    await promoteAll();
+    await put("tpl-2", { status: "FAILED" });
+    await expect(rollBack()).rejects.toThrow("template tpl-2 is FAILED");
+    await remove("tpl-2");
+    expect(await rollBack()).toBe("tpl-1");
     await promote("tpl-3");
     await remove("tpl-1");
-    await expect(tags.rollback("web", {}, me)).rejects.toMatchObject({
-      code: "template_not_found",
-    });
-    expect(tags.get("web").template_id).toBe("tpl-3");
+    await expect(rollBack()).rejects.toThrow(
+      "from tpl-3: tpl-1 was deleted or no longer shared, and tpl-2 was withdrawn by a rollback",
+    );
+  });
+
+  it("of a project skips a template that is no longer shared", async () => {
+    for (const id of ["tpl-1", "tpl-2", "tpl-3"]) await put(id, { shared: true });
+    await promoteAll("shop/web");
+    await edits.share("tpl-2", false, me);
+    expect((await tags.rollback("shop/web", {}, me)).template_id).toBe("tpl-1");
+  });
+
+  it("goes back once for concurrent rollbacks", async () => {
+    await promoteAll();
+    const both = await Promise.allSettled([rollBack(), rollBack()]);
+    expect(both).toMatchObject([{ value: "tpl-2" }, { reason: { code: "tag_moved" } }]);
+  });
+
+  it("goes back once for a repeated request, also if the tag has moved meanwhile", async () => {
+    await promoteAll();
+    const repeated = { ...me, idempotencyKey: "key" };
+    expect([await rollBack(repeated), await rollBack(repeated)]).toEqual(["tpl-2", "tpl-2"]);
+    await promote("tpl-3");
+    expect(await rollBack(repeated)).toBe("tpl-3");
   });
 
   it("reports a deleted template, can be rolled back, and goes with its last one", async () => {
