@@ -94,9 +94,9 @@ afterAll(async () => {
   await Promise.all([a, b, c].map((one) => one.remove()));
 });
 
-it.each(["v1", "e2b", "cubeapi", "ui"])(
-  "/%s frees the names of a sandbox and a volume",
-  async (name) => {
+/** Each dialect frees the names of a sandbox and a volume. */
+async function freeNames(): Promise<void> {
+  for (const name of ["v1", "e2b", "cubeapi", "ui"]) {
     for (const path of [`/${name}/sandboxes/${name}`, `/${name}/volumes/${name}`]) {
       if (name === "ui") await confirm(`${path}/delete`);
       else await change(a, "DELETE", path);
@@ -104,10 +104,11 @@ it.each(["v1", "e2b", "cubeapi", "ui"])(
     expect((await b.request("DELETE", `/v1/sandboxes/${name}`)).status).toBe(404);
     await run(b, { name });
     await createVolume(b, name);
-  },
-);
+  }
+}
 
-it("a deletion frees the sandbox's id, volume and snapshot at once", async () => {
+/** A deletion frees the sandbox's id, volume and snapshot at once. */
+async function freeIdVolumeAndSnapshot(): Promise<void> {
   expect((await a.request("DELETE", "/v1/volumes/data")).body["code"]).toBe("volume_in_use");
   expect((await a.request("DELETE", `/v1/snapshots/${snapshot}`)).status).toBe(409);
   for (const name of ["user", "durable"]) await change(a, "DELETE", `/v1/sandboxes/${name}`);
@@ -116,21 +117,24 @@ it("a deletion frees the sandbox's id, volume and snapshot at once", async () =>
   const pruned = await b.request("DELETE", "/v1/volumes/data?if_unused=true");
   expect(pruned.body["detail"]).toContain("its use is unknown");
   await change(b, "DELETE", "/v1/volumes/data");
-});
+}
 
-it("a network is deleted with its sandbox", async () => {
+/** A network is deleted with its sandbox. */
+async function deleteNetwork(): Promise<void> {
   await change(a, "DELETE", "/v1/networks/lan?with_sandboxes=true");
   expect((await b.request("GET", "/v1/sandboxes/member")).status).toBe(404);
-});
+}
 
-it("without a quorum, nothing is deleted", async () => {
+/** Without a quorum, nothing is deleted. */
+async function refuseWithoutQuorum(): Promise<void> {
   await b.stop();
   const { status, body } = await a.request("DELETE", "/v1/sandboxes/kept");
   expect([status, body["detail"]]).toEqual([503, expect.stringContaining("needs a quorum")]);
   await b.start();
-});
+}
 
-it("the returning node removes what was deleted, and leaves the successors alone", async () => {
+/** The returning node removes what was deleted, and leaves the successors alone. */
+async function bringNodeBack(): Promise<void> {
   await c.start();
   await whole([a, b, c]);
   const successors = ["cubeapi@b", "e2b@b", "ui@b", "v1@b"];
@@ -141,9 +145,10 @@ it("the returning node removes what was deleted, and leaves the successors alone
   await expect.poll(() => listNames(c, "/v1/volumes"), patience).toEqual(successors);
   expect(await c.names("sandboxes")).not.toContain("same");
   expect(await c.get("/v1/sandboxes/same")).toMatchObject({ node_id: "b", status: "RUNNING" });
-});
+}
 
-it("after its shutdown, a node resumes only the sandboxes that were not deleted", async () => {
+/** After its shutdown, a node resumes only the sandboxes that were not deleted. */
+async function resumeAfterShutdown(): Promise<void> {
   await run(c, { name: "doomed" });
   await killC(() => cli(c, "daemon stop --pause"));
   await change(a, "DELETE", "/v1/sandboxes/doomed");
@@ -157,9 +162,10 @@ it("after its shutdown, a node resumes only the sandboxes that were not deleted"
       /"sandbox\.lifecycle\.resumed"/g,
     );
   await expect.poll(listResumes, patience).toHaveLength(1);
-});
+}
 
-it("docker rm -f and compose down -v remove what prune leaves alone", async () => {
+/** docker rm -f and compose down -v remove what prune leaves alone. */
+async function deleteWithDocker(): Promise<void> {
   await user.open(a);
   const service = { image: BOX, volumes: ["store:/data", "/anonymous"] };
   writeFileSync(
@@ -185,9 +191,10 @@ it("docker rm -f and compose down -v remove what prune leaves alone", async () =
   await expect
     .poll(() => cli(c, "sandbox list --node c"), { timeout: scaled(30_000) })
     .not.toMatch(/job|stack/);
-});
+}
 
-it("only its owner deletes a project's sandbox, which frees the quota", async () => {
+/** Only its owner deletes a project's sandbox, which frees the quota. */
+async function deleteAsOwner(): Promise<void> {
   const admin = JSON.parse(await cli(a, "token create --role admin --json")) as Row;
   const call = async ({ token }: Row, method: string, path: string, body?: Row): Promise<Row> => {
     const headers = {
@@ -236,4 +243,19 @@ it("only its owner deletes a project's sandbox, which frees the quota", async ()
   expect(await call(writer, "DELETE", "/v1/volumes/files@c")).toMatchObject({ status: 204 });
   expect(await call(owner, "DELETE", "/v1/sandboxes/on-c")).toMatchObject({ status: 204 });
   expect(await start("b")).toMatchObject({ status: 201 });
-});
+}
+
+it(
+  "owners delete what a dead node has, and the node obeys when it returns",
+  { timeout: scaled(600_000) },
+  async () => {
+    await freeNames();
+    await freeIdVolumeAndSnapshot();
+    await deleteNetwork();
+    await refuseWithoutQuorum();
+    await bringNodeBack();
+    await resumeAfterShutdown();
+    await deleteWithDocker();
+    await deleteAsOwner();
+  },
+);

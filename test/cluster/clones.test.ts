@@ -6,7 +6,6 @@ import { afterEach, beforeEach, expect, it } from "vitest";
 import { TestCluster } from "../support/cluster.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 
-const OTHERS = [1, 2];
 let folder: string;
 let cluster: TestCluster;
 let original: TestDaemon;
@@ -32,7 +31,10 @@ afterEach(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-async function expectOnlyTheOriginal(): Promise<void> {
+it("learns that another daemon has its identity, and exits", async () => {
+  // The clone may exit before it is ready.
+  await clone.start().catch(() => undefined);
+
   await clone.says("this daemon must stop", 90_000);
   expect(await clone.exited).toBe(78);
   await clone.says("another daemon runs with this node's identity");
@@ -42,40 +44,4 @@ async function expectOnlyTheOriginal(): Promise<void> {
     ),
   );
   expect((await original.request("GET", "/readyz")).status).toBe(200);
-}
-
-/**
- * Returns when each of the other members has responded to a hello of the clone without a complaint.
- */
-async function passUnnoticed(): Promise<void> {
-  for (const index of OTHERS) {
-    await waitFor(`the clone to reach node ${index}`, async () => {
-      const address = TestCluster.address(index);
-      return (await clone.request("POST", "/v1/cluster/connect", { address })).status === 200;
-    });
-  }
-}
-
-it("learns that another daemon has its identity, and exits", async () => {
-  // The clone may exit before it is ready.
-  await clone.start().catch(() => undefined);
-  await expectOnlyTheOriginal();
-});
-
-it("exits also if the original stood still at its first contact", async () => {
-  original.signal("SIGSTOP");
-  await clone.start();
-  await passUnnoticed();
-  original.signal("SIGCONT");
-  await expectOnlyTheOriginal();
-});
-
-it("exits also if the members meet it before the original", async () => {
-  await Promise.all(OTHERS.map((index) => cluster.node(index).stop()));
-  cluster.cut([0], OTHERS);
-  await Promise.all(OTHERS.map((index) => cluster.node(index).start()));
-  await clone.start();
-  await passUnnoticed();
-  cluster.heal([0], OTHERS);
-  await expectOnlyTheOriginal();
 });

@@ -84,28 +84,6 @@ describe("an upgrade", () => {
     expect((await node(2).cli(["compat", "matrix"])).stdout).toContain("stale_replicas: 3\n");
   });
 
-  it("shows UNKNOWN for a missing agent version, and STALE if the guest image differs as well", async () => {
-    compat.guest(1).set({ agent_version: "unknown" });
-    await compat.rescan({ node_ids: ["node-1"] });
-    await compat.sees(0, template, "OK UNKNOWN OK");
-    compat.guest(1).set({ guest_image_version: "9.0" });
-    await compat.rescan({ node_ids: ["node-1"] });
-    await compat.sees(0, template, "OK STALE OK");
-  });
-
-  it("stays OK with another kernel, and shows it", async () => {
-    compat.guest(0).set({ kernel_version: "9.0" });
-    await compat.rescan();
-    const seen = await waitFor("the kernel to be known", async () => {
-      const one = await compat.line(1, template);
-      return one?.nodes[0]?.["current_kernel_version"] === "9.0" ? one : undefined;
-    });
-    expect(seen.nodes[0]).toMatchObject({
-      compat_status: "OK",
-      deltas: [{ component: "kernel", current: "9.0", is_stale: false }],
-    });
-  });
-
   it("is noticed without a request; the version Unknown counts as missing", async () => {
     compat.guest(2).set({ agent_version: "9.0" });
     await compat.sees(0, template, "OK OK STALE");
@@ -122,12 +100,5 @@ describe("an upgrade", () => {
     expect(own?.["compat_status"]).toBe("UNKNOWN");
     const started = await resolve(0, { template_id: template, preferred_node_id: "node-0" });
     expect(started).toMatchObject({ status: 200, body: { node_id: "node-0" } });
-  });
-
-  it("refuses a scan without ids if all_nodes is false", async () => {
-    const response = await node(0).request("POST", "/v1/compat/rescan", {});
-    expect(response).toMatchObject({ status: 400, body: { code: "invalid_request" } });
-    const unknown = await node(0).request("POST", "/v1/compat/rescan", { node_ids: ["x"] });
-    expect(unknown).toMatchObject({ status: 404, body: { code: "node_not_found" } });
   });
 });

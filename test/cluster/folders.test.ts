@@ -1,10 +1,10 @@
 /** Data folders of members that are moved, restored or copied. */
-import { cp, mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { cp, mkdtemp, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { TestCluster } from "../support/cluster.ts";
-import { waitFor, type Row } from "../support/daemon.ts";
+import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 
 const WAIT_MS = 90_000;
 const ALL = [0, 1, 2];
@@ -82,6 +82,32 @@ describe("a member's data folder", () => {
     }
   });
 
+  it("is refused if it was copied from another node, with instructions", async () => {
+    const copy = await TestDaemon.make("rootfs", ["--node-id", TestCluster.nodeId(1)]);
+    try {
+      await node(1).stop();
+      await cp(node(1).dataDir, copy.dataDir, {
+        recursive: true,
+        filter: (path) => !path.endsWith(".sock") && !path.endsWith("daemon.json"),
+      });
+      await node(1).start();
+      await expect(copy.start()).rejects.toThrow(/is a copy: process \d+ runs with it/);
+      await copy.says("with all its records and snapshots");
+      await cluster.inSync(ALL, WAIT_MS);
+    } finally {
+      await copy.remove();
+    }
+  });
+
+  it("keeps its keys unreadable for other users", async () => {
+    for (const name of ["identity.key", "cluster.json"]) {
+      const path = join(node(0).dataDir, name);
+      expect((await stat(path)).mode & 0o777).toBe(0o600);
+    }
+    const file = await readFile(join(node(0).dataDir, "cluster.json"), "utf8");
+    expect(JSON.parse(file)).toMatchObject({ state: "member" });
+  });
+
   it("keeps its records without cluster.json, and joins again as the log suggests", async () => {
     await cluster.inSync(ALL, WAIT_MS);
     await node(1).stop();
@@ -96,5 +122,6 @@ describe("a member's data folder", () => {
     expect(await node(1).cli(["cluster", "join", token])).toMatchObject({ code: 0 });
     await cluster.until(1, "it to be a member", ({ clustered }) => clustered, WAIT_MS);
     await cluster.inSync(ALL, WAIT_MS);
+    await cluster.until(0, "3 voters", ({ quorum }) => quorum.voters.length === 3, WAIT_MS);
   });
 });

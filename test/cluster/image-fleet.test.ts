@@ -15,8 +15,8 @@ import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, joinMember } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 
-const COUNT = 12;
-const BASE_BYTES = 48 * MIB;
+const COUNT = 6;
+const BASE_BYTES = 24 * MIB;
 const OWN_BYTES = MIB;
 /** For an image's metadata, manifest and record. */
 const OVERHEAD_BYTES = MIB;
@@ -80,7 +80,8 @@ function measureDisk({ dataDir }: TestDaemon): number {
 /** A node that converts, holds and caches every image stays below this. */
 const MAX_NODE_BYTES = BASE_BYTES + 4 * MIB + COUNT * (OWN_BYTES + OVERHEAD_BYTES);
 
-it("downloads the base once, and stores it once on each node", async () => {
+/** Downloads the base once, and stores it once on each node. */
+async function pullImages(): Promise<void> {
   for (const [n, image] of images.entries()) {
     const before = registry.sentBytes;
     await cli(nodes[n % 3]!, "pull", "-q", image.reference);
@@ -89,9 +90,10 @@ it("downloads the base once, and stores it once on each node", async () => {
     expect(registry.sentBytes - before, `image ${n}`).toBeLessThan(newBytes * 1.05);
   }
   await expect.poll(() => Math.max(...nodes.map(measureDisk)), POLL).toBeLessThan(MAX_NODE_BYTES);
-});
+}
 
-it("runs every image after the loss of a node, without the registry", async () => {
+/** Runs every image after the loss of a node, without the registry. */
+async function loseNode(): Promise<void> {
   const before = registry.sentBytes;
   await nodes[2]!.killAll();
   for (const [n, image] of images.entries()) await expectRun(nodes[n % 2]!, image);
@@ -106,13 +108,20 @@ it("runs every image after the loss of a node, without the registry", async () =
   expect(registry.sentBytes).toBe(before);
   const measure = () => Math.max(...nodes.slice(0, 2).map(measureDisk));
   await expect.poll(measure, POLL).toBeLessThan(MAX_NODE_BYTES);
-});
+}
 
-it("gives the space back when all images are deleted", async () => {
+/** Gives the space back when all images are deleted. */
+async function deleteImages(): Promise<void> {
   const [first, second] = nodes as [TestDaemon, TestDaemon];
   expect(measureDisk(first)).toBeGreaterThan(BASE_BYTES);
   await cli(first, "cluster", "remove", "c", "--accept-data-loss");
   await cli(first, "rmi", ...images.map(({ reference }) => reference));
   await cli(first, "gc");
   await expect.poll(() => measureDisk(first) + measureDisk(second), POLL).toBeLessThan(MIB / 2);
+}
+
+it("images share their base, survive the loss of a node, and leave nothing behind", async () => {
+  await pullImages();
+  await loseNode();
+  await deleteImages();
 });

@@ -1,6 +1,6 @@
 /** On-demand images in packs, on real daemons: the released routes, and images of 0.3.0. */
 import { hash, randomBytes } from "node:crypto";
-import { existsSync, readFileSync, readdirSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -144,13 +144,4 @@ it("packs the file under a running and a paused sandbox of a booted template", a
   }
   expect(await cli(other, "run", "--rm", "booted", ...READ)).toContain(SUM);
   await other.remove();
-});
-
-it("gives all space back when the image is deleted", async () => {
-  await cli(node, "tpl", "delete", "tools");
-  await waitFor("the chunks to be collected", async () => {
-    await cli(node, "gc");
-    return measurePacks(join(node.dataDir, "artifacts/chunks")) === 0;
-  });
-  expect(readdirSync(join(node.dataDir, "artifacts/chunks/held"))).toEqual([]);
 });

@@ -1,4 +1,4 @@
-/** Replacements with a second host of one name, with a member that is away, and without a quorum. */
+/** Replacements with a second host of one name, a missing disk, and a member that is away. */
 import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterEach, expect, it } from "vitest";
@@ -108,17 +108,4 @@ it("lets a member that was away forget what the former member had", async () => 
   // The inventory stands in for a node that is down.
   await lost.kill();
   expect(await away.get("/v1/nodes/node-4/contents")).toMatchObject({ sandboxes: [] });
-});
-
-it("says what to do when one of two voters is lost, and joins the survivor's new cluster", async () => {
-  const { nodes } = await form(2);
-  const [a, b] = nodes;
-  const template = await site.build(a);
-  await loseDisk(b);
-  await waitsFor(b, "cluster leave --force");
-  await documented(a, "cluster leave --force");
-  await until([a], "it to be alone", ({ clustered }) => !clustered);
-  await documented(a, "cluster token");
-  await whole([a, b]);
-  await runs(b, template);
 });

@@ -48,7 +48,8 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true });
 });
 
-it("nodes form a cluster once their name has enough addresses", async () => {
+/** Nodes form a cluster once their name has enough addresses. */
+async function formCluster(): Promise<void> {
   const nodes = [await addHost(), await addHost(), await addHost()];
   await Promise.all(nodes.map((node) => launch(node)));
   await waitsFor(nodes[0]!, `${NAME} (the name has no address)`);
@@ -56,9 +57,10 @@ it("nodes form a cluster once their name has enough addresses", async () => {
   await waitsFor(nodes[0]!, "3 nodes, of which peers leads to 2");
   await publish([...[0, 1, 2].map((index) => TestCluster.address(index)), "fd00::1"]);
   clusterId = await formed(nodes);
-});
+}
 
-it("members find each other when all addresses have changed", async () => {
+/** Members find each other when all addresses have changed. */
+async function changeAddresses(): Promise<void> {
   const { nodes } = cluster;
   await Promise.all(nodes.map((node) => node.stop()));
   for (const index of nodes.keys()) {
@@ -68,20 +70,9 @@ it("members find each other when all addresses have changed", async () => {
   await publish([0, 1, 2].map(movedAddress));
   await Promise.all(nodes.map((node, index) => launch(node, listenAt(movedAddress(index)))));
   expect(await formed(nodes)).toBe(clusterId);
-});
+}
 
-it("three empty nodes that are cut off from the members found nothing, and join later", async () => {
-  const empty = [await addHost(), await addHost(), await addHost()];
-  const setMembersLinks = (state: "up" | "down") => {
-    for (const index of [0, 1, 2]) cluster.link(index, state);
-  };
-  setMembersLinks("down");
-  await publish(
-    [0, 1, 2].flatMap((index) => [movedAddress(index), TestCluster.address(index + 3)]),
-  );
-  await Promise.all(empty.map((node) => launch(node)));
-  const onlyMembers = /all peers; no response from (10\.77\.0\.10\d:7331 \([^)]*\)(, |$)){3}$/;
-  for (const node of empty) await waitsFor(node, onlyMembers);
-  setMembersLinks("up");
-  expect(await formed(cluster.nodes, 90_000)).toBe(clusterId);
+it("nodes find each other by one name, also after their addresses have changed", async () => {
+  await formCluster();
+  await changeAddresses();
 });

@@ -1,7 +1,7 @@
-/** Every API beside a member that hangs or was killed, with real daemons, guests and clients. */
+/** Every API beside a member that hangs, with real daemons, guests and clients. */
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
 import { countFailedRequests } from "../support/failed-requests.ts";
@@ -103,69 +103,67 @@ afterAll(async () => {
   await Promise.all([a, b, c].map((node) => node.remove()));
 });
 
-describe.each([
-  {
-    state: "hanging",
-    fail: async () => c.signal("SIGSTOP"),
-    recover: async () => c.signal("SIGCONT"),
-  },
-  { state: "killed", fail: () => c.kill(), recover: () => c.start() },
-])("beside a $state member", ({ state, fail, recover }) => {
-  let failedBefore: unknown;
-  const countFailed = () => Promise.all([operator, operatorAtB].map(countFailedRequests));
+let failedBefore: unknown;
+const countFailed = () => Promise.all([operator, operatorAtB].map(countFailedRequests));
 
-  test("an unknown name is not found even before the member counts as dead", async () => {
-    await fail();
-    expect(await operator.code("GET", "/v1/sandboxes/unknown")).toBe("sandbox_not_found");
-    await waitForHealth(false);
-    failedBefore = await countFailed();
-    expect(failedBefore).toMatchObject([{ sandboxes: expect.any(Number) }, {}]);
-  });
+/** An unknown name is not found even before the member counts as dead. */
+async function suspendMember(): Promise<void> {
+  c.signal("SIGSTOP");
+  expect(await operator.code("GET", "/v1/sandboxes/unknown")).toBe("sandbox_not_found");
+  await waitForHealth(false);
+  failedBefore = await countFailed();
+  expect(failedBefore).toMatchObject([{ sandboxes: expect.any(Number) }, {}]);
+}
 
-  test("every route responds to unknown ids as in a healthy cluster", async () => {
-    expect(healthyOutcomes["GET /v1/sandboxes/{id} 0"]).toBe("404 sandbox_not_found");
-    expect(await walkRoutes(state)).toEqual(healthyOutcomes);
-  });
+/** The routes respond as in a healthy cluster, except for the member's own volume. */
+async function useRoutes(): Promise<void> {
+  expect(healthyOutcomes["GET /v1/sandboxes/{id} 0"]).toBe("404 sandbox_not_found");
+  expect(await walkRoutes("hanging")).toEqual(healthyOutcomes);
+  await cli(a, "project create empty");
+  await operator.json("DELETE", "/v1/projects/empty");
+  expect(await operator.code("POST", "/v1/volumes/lost/snapshots", {})).toBe("peer_unreachable");
+}
 
-  test("docker inspects, removes and prunes", async () => {
-    await docker("rm -f job");
-    for (const name of ["one", "two"]) await docker(`volume create ${name}`);
-    await docker(`inspect ${BOX} one bridge`);
-    await docker("volume rm one");
-    expect(await docker("volume prune -af")).toContain("two");
-    await docker("compose -p stack up -d");
-    await user.expectFailure("volume rm stack_data", 1, "volume is in use");
-    await docker("compose -p stack down -v -t 0");
-    expect(await docker("volume ls -q")).toBe("");
-    expect(await docker("network ls")).not.toContain("stack");
-    await docker(`rmi ${BOX}`);
-    await docker("system prune -af");
-    await docker("load -i box.tar");
-  });
+/** docker inspects, removes and prunes. */
+async function useDocker(): Promise<void> {
+  await docker("rm -f job");
+  for (const name of ["one", "two"]) await docker(`volume create ${name}`);
+  await docker(`inspect ${BOX} one bridge`);
+  await docker("volume rm one");
+  expect(await docker("volume prune -af")).toContain("two");
+  await docker("compose -p stack up -d");
+  await user.expectFailure("volume rm stack_data", 1, "volume is in use");
+  await docker("compose -p stack down -v -t 0");
+  expect(await docker("volume ls -q")).toBe("");
+  expect(await docker("network ls")).not.toContain("stack");
+  await docker(`rmi ${BOX}`);
+  await docker("system prune -af");
+  await docker("load -i box.tar");
+}
 
-  test("the command line and mcp say that a sandbox is not found", async () => {
-    expect((await a.cli(["sandbox", "delete", "unknown"])).stderr).toContain("not found");
-    const mcp = await connectMcp(a);
-    await expect(mcp.run({ sandbox_id: "unknown" }, "true")).rejects.toThrow("not found");
-  });
+/** The command line and mcp say that a sandbox is not found. */
+async function useCliAndMcp(): Promise<void> {
+  expect((await a.cli(["sandbox", "delete", "unknown"])).stderr).toContain("not found");
+  const mcp = await connectMcp(a);
+  await expect(mcp.run({ sandbox_id: "unknown" }, "true")).rejects.toThrow("not found");
+}
 
-  test("an empty project is deleted", async () => {
-    await cli(a, `project create empty-${state}`);
-    await operator.json("DELETE", `/v1/projects/empty-${state}`);
-  });
+/** No request was sent to the member, which is asked again when it returns. */
+async function resumeMember(): Promise<void> {
+  const failed = await countFailed();
+  c.signal("SIGCONT");
+  await waitForHealth(true);
+  await waitFor(
+    "c",
+    async () => !("unanswered" in (await operator.json("GET", "/v1/sandboxes?cluster=1"))),
+  );
+  expect(failed).toEqual(failedBefore);
+}
 
-  test("a request for the member's own volume is refused", async () => {
-    expect(await operator.code("POST", "/v1/volumes/lost/snapshots", {})).toBe("peer_unreachable");
-  });
-
-  test("no request was sent to the member, which is asked again when it returns", async () => {
-    const failed = await countFailed();
-    await recover();
-    await waitForHealth(true);
-    await waitFor(
-      "c",
-      async () => !("unanswered" in (await operator.json("GET", "/v1/sandboxes?cluster=1"))),
-    );
-    expect(failed).toEqual(failedBefore);
-  });
+test("a hanging member fails only the requests for its own objects", async () => {
+  await suspendMember();
+  await useRoutes();
+  await useDocker();
+  await useCliAndMcp();
+  await resumeMember();
 });

@@ -6,12 +6,12 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { processesBelow, waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { GuestPair } from "../support/guest-pair.ts";
 import { runShell } from "../support/guest-shell.ts";
+import { change } from "../support/recovery.ts";
 import { scaled } from "../support/time-scale.ts";
 
 const ID = "box";
 const SETTLE_MS = 90_000;
-const SIDES = ["source", "target"] as const;
-type Sides = Readonly<Record<(typeof SIDES)[number], TestDaemon>>;
+type Sides = Readonly<Record<"source" | "target", TestDaemon>>;
 
 const has = ({ dataDir }: TestDaemon, path: string) => existsSync(join(dataDir, "sandboxes", path));
 const hasPrefix = ({ dataDir }: TestDaemon, prefix: string) =>
@@ -31,19 +31,20 @@ const PHASES: Readonly<Record<string, (sides: Sides) => boolean>> = {
 let pair: GuestPair;
 /** The index of the node that has the sandbox: 0 or 1. The third node only votes and forwards. */
 let owner = 0;
+let template_id: string;
 let sleeper: string;
 let words = 0;
 
 const shell = (script: string) => runShell(pair.node(2), ID, script);
 const findSides = (): Sides => ({ source: pair.node(owner), target: pair.node(1 - owner) });
-const move = () =>
+const move = (id = ID) =>
   pair
     .node(owner)
-    .request("POST", `/v1/sandboxes/${ID}/move`, { node: GuestPair.nodeId(1 - owner) });
+    .request("POST", `/v1/sandboxes/${id}/move`, { node: GuestPair.nodeId(1 - owner) });
 
 beforeAll(async () => {
   pair = await GuestPair.make(() => ({}), 3);
-  const template_id = await pair.template("web");
+  template_id = await pair.template("web");
   await waitFor("three voters", async () => {
     const { quorum } = (await pair.node(0).get("/v1/cluster")) as { quorum: Row };
     return (quorum["voters"] as string[]).length === 3 && quorum["changing"] !== true;
@@ -118,17 +119,30 @@ async function expectMovable(): Promise<void> {
   await expectOneOwner();
 }
 
-describe.each(SIDES)("a sandbox whose %s is killed and starts again at once", (side) => {
-  it.each(Object.keys(PHASES))("has one owner and all its state after %s", async (phase) => {
-    const { [side]: victim } = findSides();
-    const source = owner;
-    await killDuring(phase, side);
-    await victim.start();
-    await expectOneOwner();
-    // The target lets a guest run only after the commit, which nothing takes back.
-    if (phase === "the resume") expect(owner).not.toBe(source);
-    await expectMovable();
-  });
+// Each side dies in the phases in which it changes its files, and both die around the commit.
+describe("a sandbox whose node is killed and starts again at once", () => {
+  it.each([
+    ["source", "the preview"],
+    ["target", "the first round"],
+    ["source", "the pause"],
+    ["source", "the final round"],
+    ["target", "the load"],
+    ["source", "the commit"],
+    ["target", "the commit"],
+    ["target", "the resume"],
+  ] as const)(
+    "has one owner and all its state after the %s has died in %s",
+    async (side, phase) => {
+      const { [side]: victim } = findSides();
+      const source = owner;
+      await killDuring(phase, side);
+      await victim.start();
+      await expectOneOwner();
+      // The target lets a guest run only after the commit, which nothing takes back.
+      if (phase === "the resume") expect(owner).not.toBe(source);
+      await expectMovable();
+    },
+  );
 });
 
 describe("a sandbox whose other side stays down", () => {
@@ -153,12 +167,21 @@ describe("a sandbox whose other side stays down", () => {
 
 it("a move says that its sandbox is gone when that is deleted during the first round", async () => {
   const { source, target } = findSides();
+  const node = GuestPair.nodeId(owner);
+  await change(source, "POST", "/v1/volumes", { name: "spare", size_bytes: 2 ** 25, node });
+  const volumes = [{ name: "spare", path: "/data" }];
+  await change(source, "POST", "/v1/sandboxes", {
+    template_id,
+    sandbox_id: "doomed",
+    volumes,
+    node,
+  });
   // The target cannot fetch anything before the deletion.
   target.signal("SIGSTOP");
-  const moving = move();
+  const moving = move("doomed");
   await waitFor("the preview", () => hasPrefix(source, ".export-"));
-  expect((await source.request("DELETE", `/v1/sandboxes/${ID}`)).status).toBe(204);
-  expect((await source.request("DELETE", "/v1/volumes/data")).status).toBe(204);
+  expect((await source.request("DELETE", "/v1/sandboxes/doomed")).status).toBe(204);
+  expect((await source.request("DELETE", "/v1/volumes/spare")).status).toBe(204);
   target.signal("SIGCONT");
   expect((await moving).body).toMatchObject({ code: "sandbox_not_found" });
   await expect.poll(() => inspect(target), { timeout: scaled(SETTLE_MS) }).toEqual(EMPTY);

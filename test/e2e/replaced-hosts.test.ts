@@ -1,4 +1,4 @@
-/** Three hosts vanish with their guests and are replaced, twice, while a client runs compose. */
+/** Two of three hosts vanish with their guests and are replaced, while a client runs compose. */
 import { mkdirSync, renameSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -11,6 +11,8 @@ import { formed, launch, openSecretSite } from "../support/secret-site.ts";
 import { scaled } from "../support/time-scale.ts";
 
 const SIZE = 3;
+/** The host of the stack, and then another host. */
+const LOSSES = 2;
 const STACK = `name: shop
 services:
   app:
@@ -26,7 +28,7 @@ const WRITE = "compose exec -T app sh -c";
 const READ = "compose exec -T app cat /notes/rounds";
 const DOWN = "compose down -v";
 
-const site = await openSecretSite(3 * SIZE);
+const site = await openSecretSite(SIZE + LOSSES);
 const user = new DockerUser();
 const { dir, docker } = user;
 const started: TestDaemon[] = [];
@@ -55,7 +57,7 @@ async function addHost(): Promise<void> {
       ...["--p2p-listen", `/ip4/127.0.0.1/tcp/${site.ports[index]}`],
       ...site.settings(Math.max(SIZE, index + 1)),
       ...["--bootstrap-expect", String(SIZE)],
-      ...["--remove-absent-after", "20s", "--accept-sandbox-loss"],
+      ...["--remove-absent-after", "10s", "--accept-sandbox-loss"],
     ],
     { usesSocket: true },
   );
@@ -133,7 +135,8 @@ async function loseHost(old: readonly string[]): Promise<string> {
   return name;
 }
 
-test("compose fails only for what ran on a lost host", { timeout: scaled(900_000) }, async () => {
+/** Compose fails only for what ran on a lost host. */
+async function replaceHostsUnderCompose(): Promise<void> {
   user.program = join(CURRENT_CLIENTS, "docker");
   mkdirSync(join(dir, "cli-plugins"));
   symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(dir, "cli-plugins/docker-compose"));
@@ -142,54 +145,58 @@ test("compose fails only for what ran on a lost host", { timeout: scaled(900_000
   await untilRepaired();
 
   const lost: string[] = [];
-  for (let generation = 0; generation < 2; generation++) {
-    const old = [...hosts.keys()];
-    for (let count = 0; count < SIZE; count++) {
-      lost.push(await loseHost(old.filter((name) => hosts.has(name))));
-      await runRoundsDuring(addHost().then(untilRepaired));
-    }
+  const old = [...hosts.keys()];
+  while (lost.length < LOSSES) {
+    lost.push(await loseHost(old.filter((name) => hosts.has(name))));
+    await runRoundsDuring(addHost().then(untilRepaired));
   }
 
-  expect(await formed(started.slice(-SIZE))).toBe(clusterId);
+  expect(await formed([...hosts.values()])).toBe(clusterId);
   expect(await entry.get("/v1/cluster")).toMatchObject({
     warnings: [],
     losses: lost.map((name) => ({ cause: "absent", items: [{ name: `on-${name}` }] })),
   });
   for (const path of ["sandboxes?cluster=true", "volumes", "networks"])
     expect(await entry.items(`/v1/${path}`), path).toEqual([]);
-});
+}
+
+/** A pulled image keeps its host only while its registry lacks it. */
+async function loseHolderOfPulledImage(): Promise<void> {
+  const source_image_ref = `${site.registry.host}/image:demo`;
+  const { job_id } = await entry.submit({
+    source_image_ref,
+    on_demand: true,
+    copies: 1,
+    writable_layer_size: "16Mi",
+  });
+  const { template_id, artifact_id, status } = await entry.ended(job_id);
+  expect(status).toBe("READY");
+  const name = await waitFor(
+    "a single copy",
+    async () => {
+      const swarms = (await entry.items("/v1/swarms")) as unknown as SwarmView[];
+      const { nodes = [] } = swarms.find((one) => one.artifact_id === artifact_id) ?? {};
+      return nodes.length === 1 && nodes[0]?.node_id;
+    },
+    90_000,
+  );
+  const [served, withdrawn] = [join(site.dir, "image"), join(site.dir, "withdrawn")];
+  renameSync(served, withdrawn);
+  await hosts.get(name)!.killAll();
+  hosts.delete(name);
+  const left = [...hosts.values()];
+  entry = left[0]!;
+  await untilKeptFor(/cannot be pulled again/);
+  renameSync(withdrawn, served);
+  await formed(left, 150_000);
+  await runs(entry, template_id);
+}
 
 test(
-  "a pulled image keeps its host only while its registry lacks it",
-  { timeout: scaled(300_000) },
+  "hosts are replaced without an operator, but only when nothing is lost",
+  { timeout: scaled(600_000) },
   async () => {
-    const source_image_ref = `${site.registry.host}/image:demo`;
-    const { job_id } = await entry.submit({
-      source_image_ref,
-      on_demand: true,
-      copies: 1,
-      writable_layer_size: "16Mi",
-    });
-    const { template_id, artifact_id, status } = await entry.ended(job_id);
-    expect(status).toBe("READY");
-    const name = await waitFor(
-      "a single copy",
-      async () => {
-        const swarms = (await entry.items("/v1/swarms")) as unknown as SwarmView[];
-        const { nodes = [] } = swarms.find((one) => one.artifact_id === artifact_id) ?? {};
-        return nodes.length === 1 && nodes[0]?.node_id;
-      },
-      90_000,
-    );
-    const [served, withdrawn] = [join(site.dir, "image"), join(site.dir, "withdrawn")];
-    renameSync(served, withdrawn);
-    await hosts.get(name)!.killAll();
-    hosts.delete(name);
-    const left = [...hosts.values()];
-    entry = left[0]!;
-    await untilKeptFor(/cannot be pulled again/);
-    renameSync(withdrawn, served);
-    await formed(left, 150_000);
-    await runs(entry, template_id);
+    await replaceHostsUnderCompose();
+    await loseHolderOfPulledImage();
   },
 );

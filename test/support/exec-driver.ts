@@ -22,25 +22,6 @@ export const referenceDriver = (dir: string, without: readonly string[] = []): P
   ]);
 
 /**
- * Creates a reference driver whose live snapshots never finish: they end only with the daemon.
- * @returns the path of the executable
- */
-export async function endlessDriver(dir: string): Promise<string> {
-  const path = join(dir, "endless");
-  const reference = await referenceDriver(dir);
-  const script = [
-    "#!/bin/sh",
-    "request=$(cat)",
-    "wait() { while kill -0 $PPID 2> /dev/null; do sleep 1; done; exit 1; }",
-    `case "$request" in *'"live":true'*) wait ;; esac`,
-    `printf '%s' "$request" | '${reference}' "$@"`,
-  ];
-  await writeFile(path, `${script.join("\n")}\n`);
-  await chmod(path, 0o755);
-  return path;
-}
-
-/**
  * Creates a reference driver whose calls of one verb wait while a file exists at `gate`.
  * @returns the path of the executable
  */

@@ -1,4 +1,4 @@
-/** Three daemons, and jobs whose leader is killed, stopped or cut off while it works. */
+/** Three daemons, and jobs whose leader is killed while it works. */
 import { randomBytes } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -9,8 +9,7 @@ import { TestCluster } from "./cluster.ts";
 import { isActive, waitFor, type Job } from "./daemon.ts";
 import { gatedDriver } from "./exec-driver.ts";
 
-export const workerIndex = (job: Job): number =>
-  Number(String(job["worked_by"]).replace("node-", ""));
+const workerIndex = (job: Job): number => Number(String(job["worked_by"]).replace("node-", ""));
 
 export class TakeoverCluster {
   readonly cluster: TestCluster;
