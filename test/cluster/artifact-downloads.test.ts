@@ -1,11 +1,11 @@
 /** Downloads an artifact from a node that does not hold it, on real daemons without guests. */
 import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { readManifest } from "../../src/system/bulk/file-manifest.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
-import { grow, openSite, type Site } from "../support/recovery.ts";
+import { grow, openSite, whole, type Site } from "../support/recovery.ts";
 
 let site: Site;
 let holders: TestDaemon[];
@@ -42,6 +42,7 @@ it.each(["/v1/artifacts/ID/content?", "/cube/template/artifact/download?artifact
   async (route) => {
     const request = (options: object, token = String(artifact["download_token"])) =>
       other.fetch(other.url, `${route.replace("ID", id)}token=${token}`, options);
+    expect(await download()).toMatchObject({ code: 0 });
     const bytes = await readFile(path());
     const part = await request({ headers: { range: "bytes=1024-2047" } });
     expect(part.status).toBe(206);
@@ -73,6 +74,10 @@ it("writes a backup in format 3 only for a caller that reads that format", async
 });
 
 it("turns to the next holder, and names the holders when none responds", async () => {
+  onTestFinished(async () => {
+    for (const node of holders) if (!node.isRunning) await node.start();
+    await whole([...holders, other]);
+  });
   await holders[0]!.kill();
   expect(await download()).toMatchObject({ code: 0 });
   await holders[1]!.kill();

@@ -72,14 +72,16 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true });
 });
 
-it("writes a backup that is smaller than the packs of its images", async () => {
+/** Writes a backup that is smaller than the packs of its images. */
+async function backUpImages(): Promise<void> {
   await cli(other, "backup", join(dir, "images"), "--irreplaceable");
   const { size } = await stat(join(dir, "images"));
   expect(size).toBeGreaterThan(BASE_BYTES);
   expect(size).toBeLessThan(packBytes(holder));
-});
+}
 
-it("backs up a snapshot without fetching its image to the snapshot's node", async () => {
+/** Backs up a snapshot without fetching its image to the snapshot's node. */
+async function backUpSnapshot(): Promise<void> {
   const id = await runs(other, "web");
   await runShell(other, id, "echo kept >/note");
   const taken = await change(other, "POST", `/v1/sandboxes/${id}/snapshots`, {});
@@ -88,9 +90,10 @@ it("backs up a snapshot without fetching its image to the snapshot's node", asyn
   await cli(holder, "backup", join(dir, "all"), "--irreplaceable");
   expect(await other.names("artifacts/sha256")).toEqual([]);
   await Promise.all([holder.kill(), other.kill()]);
-});
+}
 
-it("keeps nothing of a restore that crashes, and then restores straight into packs", async () => {
+/** Keeps nothing of a restore that crashes, and then restores straight into packs. */
+async function restoreOverCrash(): Promise<void> {
   const node = await startNode("new");
   const upload = request({
     socketPath: join(node.dataDir, "templatecenter.sock"),
@@ -115,4 +118,10 @@ it("keeps nothing of a restore that crashes, and then restores straight into pac
     await cli(node, "artifact", "download", String(artifact_id), "--output", join(dir, "ext4"));
     expect((await readManifest(join(dir, "ext4"))).digest).toBe(digest);
   }
+}
+
+it("a backup of packed images and a snapshot is small, and is restored over a crash", async () => {
+  await backUpImages();
+  await backUpSnapshot();
+  await restoreOverCrash();
 });

@@ -12,7 +12,7 @@ import { waitFor, type Row } from "../support/daemon.ts";
 let cluster: TestCluster;
 let other: TestCluster;
 type Three = [number, number, number];
-/** Nodes outside the cluster. The last one has the name of a member. */
+/** Nodes outside the cluster. Only the first ever joins, and the last has the name of a member. */
 let loner: number, third: number, duplicate: number;
 /** A token that expires while the other tests run. */
 let shortLived: Created;
@@ -30,7 +30,7 @@ afterAll(async () => {
   await Promise.all([cluster.remove(), other.remove()]);
 });
 
-const join_ = (token: string, index = loner) =>
+const join_ = (token: string, index = third) =>
   cluster.node(index).request("POST", "/v1/cluster/join", { token });
 
 interface Created {
@@ -54,7 +54,7 @@ const rejections = (code: string): string[] =>
 /**
  * Expects the code in the response to the joining node, and in the log of the member it contacted.
  */
-async function expectRefused(token: string, code: string, index = loner): Promise<void> {
+async function expectRefused(token: string, code: string, index = third): Promise<void> {
   const { status, body } = await join_(token, index);
   expect(body).toMatchObject({ code, status });
   expect(status).toBeGreaterThanOrEqual(400);
@@ -77,7 +77,7 @@ describe("joining with an invalid token", () => {
     const { token } = await make();
     const cut = await join_(token.slice(0, -20));
     expect(cut).toMatchObject({ status: 401, body: { code: "join_token_invalid" } });
-    const view = await cluster.node(loner).cli(["cluster", "join", token.slice(0, -20)]);
+    const view = await cluster.node(third).cli(["cluster", "join", token.slice(0, -20)]);
     expect(view).toMatchObject({ code: 8 });
     expect(view.stderr).toContain("the join token is incomplete");
   });
@@ -91,19 +91,6 @@ describe("joining with an invalid token", () => {
     await waitFor("the node there to log it", () =>
       cluster.node(0).output.includes("another network key"),
     );
-  });
-
-  it("refuses a name that is in use, and a token without uses left", async () => {
-    const { token } = await make();
-    const { status, body } = await join_(token, duplicate);
-    expect({ status, body }).toMatchObject({ status: 409, body: { code: "node_name_taken" } });
-    expect(rejections("node_name_taken").join("\n")).toContain("the node name node-0 is taken");
-    const view = await cluster.node(duplicate).cli(["cluster", "join", token]);
-    expect(view.stderr).toContain("--node-id");
-    expect((await join_(token)).status).toBe(202);
-    await cluster.until(loner, "it to be a member", (state) => state.clustered);
-    await expectRefused(token, "join_token_used", third);
-    expect(await join_(token)).toMatchObject({ status: 409, body: { code: "already_clustered" } });
   });
 
   it("reports that a token was revoked, has expired, or never existed", async () => {
@@ -122,35 +109,56 @@ describe("joining with an invalid token", () => {
   });
 });
 
-describe("a node that was removed", () => {
-  it("is refused by the others, and can join again; both sides log it", async () => {
-    await cluster.inSync([0, 1, 2]);
-    const name = TestCluster.nodeId(loner);
-    const removed = await cluster.node(0).request("DELETE", `/v1/nodes/${name}`);
-    expect(removed.status).toBe(204);
-    await cluster.until(1, "the member to be gone", ({ members }) =>
-      members.every((member) => member.node_id !== name),
-    );
-    const reported = await cluster.until(loner, "it to be told", ({ warnings }) =>
-      warnings.some(({ code }) => code === "node_removed"),
-    );
-    expect(reported.quorum).toMatchObject({ available: false });
-    expect(reported.quorum.note).toContain("cluster leave");
-    await waitFor("the others to log what it still sends", () =>
-      cluster.nodes.slice(0, 2).some(({ output }) => output.includes(`${name} was removed at`)),
-    );
-    const refused = await cluster.node(loner).request("POST", "/v1/templates/from-image", {
-      source_image_ref: "oci:/nowhere:demo",
-      writable_layer_size: "64Mi",
-    });
-    expect(refused.body["code"]).toMatch(/no_quorum|no_template_nodes/);
-    const doctor = await cluster.node(loner).cli(["doctor"]);
-    expect(doctor.code).toBe(1);
-    expect(doctor.stdout).toContain("this node was removed");
-    const left = await cluster.node(loner).request("POST", "/v1/cluster/leave");
-    expect(left.status).toBeLessThan(300);
-    await cluster.until(loner, "it to be alone", (state) => !state.clustered);
-    await cluster.join(loner);
-    await cluster.inSync([0, 1, 2]);
+/** A name that is in use is refused, and so is a token without uses left. */
+async function useTokenUp(): Promise<void> {
+  const { token } = await make();
+  const { status, body } = await join_(token, duplicate);
+  expect({ status, body }).toMatchObject({ status: 409, body: { code: "node_name_taken" } });
+  expect(rejections("node_name_taken").join("\n")).toContain("the node name node-0 is taken");
+  const view = await cluster.node(duplicate).cli(["cluster", "join", token]);
+  expect(view.stderr).toContain("--node-id");
+  expect((await join_(token, loner)).status).toBe(202);
+  await cluster.until(loner, "it to be a member", (state) => state.clustered);
+  await expectRefused(token, "join_token_used", third);
+  expect(await join_(token, loner)).toMatchObject({
+    status: 409,
+    body: { code: "already_clustered" },
   });
+}
+
+/** A removed node is refused by the others, and can join again; both sides log it. */
+async function removeAndRejoin(): Promise<void> {
+  await cluster.inSync([0, 1, 2]);
+  const name = TestCluster.nodeId(loner);
+  const removed = await cluster.node(0).request("DELETE", `/v1/nodes/${name}`);
+  expect(removed.status).toBe(204);
+  await cluster.until(1, "the member to be gone", ({ members }) =>
+    members.every((member) => member.node_id !== name),
+  );
+  const reported = await cluster.until(loner, "it to be told", ({ warnings }) =>
+    warnings.some(({ code }) => code === "node_removed"),
+  );
+  expect(reported.quorum).toMatchObject({ available: false });
+  expect(reported.quorum.note).toContain("cluster leave");
+  await waitFor("the others to log what it still sends", () =>
+    cluster.nodes.slice(0, 2).some(({ output }) => output.includes(`${name} was removed at`)),
+  );
+  const refused = await cluster.node(loner).request("POST", "/v1/templates/from-image", {
+    source_image_ref: "oci:/nowhere:demo",
+    writable_layer_size: "64Mi",
+  });
+  expect(refused.body["code"]).toMatch(/no_quorum|no_template_nodes/);
+  const doctor = await cluster.node(loner).cli(["doctor"]);
+  expect(doctor.code).toBe(1);
+  expect(doctor.stdout).toContain("this node was removed");
+  const left = await cluster.node(loner).request("POST", "/v1/cluster/leave");
+  expect(left.status).toBeLessThan(300);
+  await cluster.until(loner, "it to be alone", (state) => !state.clustered);
+  await cluster.join(loner);
+  await cluster.inSync([0, 1, 2]);
+}
+
+it("a node joins once with a token, and needs another token after its removal", async () => {
+  await useTokenUp();
+  await removeAndRejoin();
 });

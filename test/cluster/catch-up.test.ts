@@ -7,6 +7,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import { type Row, TestDaemon, waitFor } from "../support/daemon.ts";
 import { joinMember } from "../support/guest-daemon.ts";
+import { whole } from "../support/recovery.ts";
 import { succeed } from "../support/two-architectures.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-catch-up-"));
@@ -68,8 +69,10 @@ test("a node that is behind finds a new name of a template, in each dialect", as
 
 test("a node that is behind starts exactly one sandbox of a new name", async () => {
   const start: Call = ["POST", "/v1/sandboxes", { template_id: "three" }];
+  const count = async () => (await a.items("/v1/sandboxes?cluster=true")).length;
+  const before = await count();
   expect(await requestBehind(promote("three"), start)).toBe(201);
-  expect(await a.items("/v1/sandboxes?cluster=true")).toHaveLength(1);
+  expect(await count()).toBe(before + 1);
 });
 
 test("a node that is behind finds a new network", async () => {
@@ -99,4 +102,6 @@ test("what no node has is not found, also while a member hangs or is down", asyn
   expect(await findCode()).toBe("template_not_found");
   await c.kill();
   expect(await findCode()).toBe("template_not_found");
+  await c.start();
+  await whole([a, b, c]);
 });

@@ -31,7 +31,8 @@ const ended = (id: unknown) =>
     return ["READY", "FAILED"].includes(String(job["status"])) ? job : undefined;
   });
 
-it("a request that is repeated at the other node gets the same job", async () => {
+/** A request that is repeated at the other node gets the same job. */
+async function repeatRequest(): Promise<void> {
   const scope = { distribution_scope: [TestCluster.nodeId(0)] };
   const body = { ...own.request("small", scope), requestID: "once" };
   const made = await Promise.all(
@@ -43,9 +44,10 @@ it("a request that is repeated at the other node gets the same job", async () =>
   expect(job).toMatchObject({ status: "READY", error_message: "", expected_node_count: 1 });
   [template, artifact] = [String(job["template_id"]), String(job["artifact_id"])];
   await own.cluster.inSync();
-});
+}
 
-it("a node responds with the bytes that it lacks, and with their sum", async () => {
+/** A node responds with the bytes that it lacks, and with their sum. */
+async function downloadArtifact(): Promise<void> {
   const held = await Promise.all([0, 1, 2].map((one) => own.node(one).names("artifacts/sha256")));
   const index = held.findIndex((names) => names.length === 0);
   const node = own.node(index);
@@ -58,9 +60,10 @@ it("a node responds with the bytes that it lacks, and with their sum", async () 
   expect([got.status, bytes.length]).toEqual([200, ext4_size_bytes]);
   expect(createHash("sha256").update(bytes).digest("hex")).toBe(ext4_sha256);
   expect((await createClient(index)(`GET ${path}wrong`)).status).toBe(401);
-});
+}
 
-it("the other node's response is about a sandbox of this one", async () => {
+/** The other node's response is about a sandbox of this one. */
+async function useRemoteSandbox(): Promise<void> {
   expect((await own.start(0, template, "sb-1")).status).toBe(201);
   const request = { request_id: "freeze", sandbox_id: "sb-1" };
   const taken = await callOther("POST /cube/snapshot", request);
@@ -80,4 +83,10 @@ it("the other node's response is about a sandbox of this one", async () => {
     request_id: "commit",
     template_id: made.body["template_id"],
   });
+}
+
+it("any node responds about another node's jobs, artifacts and sandboxes", async () => {
+  await repeatRequest();
+  await downloadArtifact();
+  await useRemoteSandbox();
 });

@@ -53,7 +53,8 @@ afterAll(async () => {
 });
 
 describe("a full disk", () => {
-  it("makes its node refuse changes with the reason, while the others continue", async () => {
+  /** The node refuses changes with the reason, while the others continue. */
+  async function fillDisk(): Promise<void> {
     const job = await node(GOOD).submit(await freshRequest());
     const { template_id } = await node(GOOD).ended(job.job_id, WAIT_MS);
     await waitFor("the small disk to hold it", async () => {
@@ -84,9 +85,10 @@ describe("a full disk", () => {
     await cluster.until(GOOD, "node 2 to be behind", ({ members }) =>
       members.some((one) => one.node_id === TestCluster.nodeId(DISK) && one.in_sync === false),
     );
-  });
+  }
 
-  it("is noticed when it has space again, and the node catches up", async () => {
+  /** The node notices the free space, and catches up. */
+  async function freeDisk(): Promise<void> {
     await disk.free();
     await logged(DISK, "the catalog can be written again");
     await waitFor("node 2 to be ready", async () => {
@@ -102,6 +104,11 @@ describe("a full disk", () => {
       },
       WAIT_MS,
     );
+  }
+
+  it("stops only its own node's changes, until it has space again", async () => {
+    await fillDisk();
+    await freeDisk();
   });
 });
 
@@ -153,7 +160,7 @@ describe("a wrong clock", () => {
       ({ warnings }) => warnings.length === 0,
       WAIT_MS,
     );
-    await cluster.inSync();
+    await cluster.inSync([GOOD, CLOCK, DISK], WAIT_MS);
   });
 
   it("prevents a node from joining, and both nodes log the difference", async () => {
@@ -166,6 +173,8 @@ describe("a wrong clock", () => {
     await logged(GOOD, "a node was refused admission");
     await early.jump("+0");
     await cluster.join(index);
+    expect(await node(index).cli(["cluster", "leave"])).toMatchObject({ code: 0 });
+    await node(index).stop();
     await early.remove();
   });
 });

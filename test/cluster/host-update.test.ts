@@ -88,7 +88,8 @@ afterAll(async () => {
   await rm(dir, { recursive: true });
 });
 
-it("resumes the running sandboxes of the first node after its reboot", async () => {
+/** Resumes the running sandboxes of the first node after its reboot. */
+async function updateFirstHost(): Promise<void> {
   await cli(nodes.a, "cluster drain a");
   await updateHost("a");
   for (const id of ["running-a", "durable-a"]) {
@@ -97,29 +98,33 @@ it("resumes the running sandboxes of the first node after its reboot", async () 
   expect(await cli(nodes.b, "cluster status")).toMatch(
     /can continue on every node[^]*best guest_cpu/,
   );
-});
+}
 
-it("boots a disk on any node, whichever QEMU has saved its memory", async () => {
+/** Boots a disk on any node, whichever QEMU has saved its memory. */
+async function bootAcrossVersions(): Promise<void> {
   await cli(nodes.a, `sandbox run ${snapshots.get("running-a")} --boot --node a --id newer`);
   const snapshot = await takeSnapshot("newer");
   await cli(nodes.a, `snapshot deliver ${snapshot} --node b --boot`);
   await cli(nodes.b, `sandbox run ${snapshot} --boot --node b --id older`);
   expect(await readNotes("older")).toBe("disk of running-a\n");
   await cli(nodes.a, "rm -f newer older");
-});
+}
 
-it("continues a durable sandbox elsewhere while the second node reboots", async () => {
+/** Continues a durable sandbox elsewhere while the second node reboots. */
+async function updateSecondHost(): Promise<void> {
   await cli(nodes.b, "cluster drain b");
   await updateHost("b", () => expect.poll(() => readNotes("durable-b")).toBe(toNotes("durable-b")));
-});
+}
 
-it("empties the last node, whose sandboxes have only updated nodes to go to", async () => {
+/** Empties the last node, whose sandboxes have only updated nodes to go to. */
+async function updateLastHost(): Promise<void> {
   await cli(nodes.c, "cluster drain c --move");
   await expect.poll(() => nodes.c.items("/v1/sandboxes")).toEqual([]);
   await updateHost("c");
-});
+}
 
-it("has kept the memory and the disk of every sandbox and snapshot", async () => {
+/** Has kept the memory and the disk of every sandbox and snapshot. */
+async function expectAllNotes(): Promise<void> {
   await cli(nodes.a, "sandbox resume paused-a paused-b paused-c");
   for (const id of IDS) expect(await readNotes(id)).toBe(toNotes(id));
   for (const [id, snapshot] of snapshots) {
@@ -130,4 +135,16 @@ it("has kept the memory and the disk of every sandbox and snapshot", async () =>
   for (const step of ["pause", "resume"]) await cli(nodes.a, `sandbox ${step} running-a`);
   expect(await readNotes("running-a")).toBe(toNotes("running-a"));
   expect(await cli(nodes.a, "compat matrix")).toContain("stale_replicas: 0\n");
-});
+}
+
+it(
+  "hosts get another QEMU one at a time, and no guest loses its memory or its disk",
+  { timeout: scaled(600_000) },
+  async () => {
+    await updateFirstHost();
+    await bootAcrossVersions();
+    await updateSecondHost();
+    await updateLastHost();
+    await expectAllNotes();
+  },
+);

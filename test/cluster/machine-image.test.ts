@@ -51,7 +51,8 @@ beforeAll(async () => {
 }, scaled(120_000));
 afterAll(() => site.remove());
 
-it("forms a cluster in which every host runs the image's templates", async () => {
+/** Forms a cluster in which every host runs the image's templates. */
+async function formCluster(): Promise<void> {
   members.push(...(await Promise.all([0, 1, 2].map((index) => clone(index)))));
   await formed(members);
   for (const node of members) {
@@ -59,9 +60,10 @@ it("forms a cluster in which every host runs the image's templates", async () =>
     await runs(node, kept);
     await runs(node, onDemand);
   }
-});
+}
 
-it("admits a later host, which takes over what the cluster has changed and deleted", async () => {
+/** Admits a later host, which takes over what the cluster has changed and deleted. */
+async function admitLaterHost(): Promise<void> {
   await cli(members[1]!, "tpl", "delete", deleted);
   await cli(members[1]!, "tpl", "protect", kept);
   await change(members[1]!, "DELETE", "/v1/networks/inner");
@@ -76,9 +78,10 @@ it("admits a later host, which takes over what the cluster has changed and delet
   await waitFor("the files to go", async () => !(await late.names("templates")).includes(deleted));
   await cli(late, "cluster", "leave", "--move");
   await late.stop();
-});
+}
 
-it("refuses a host with a sandbox or with a change of its own, and leaves it as it was", async () => {
+/** Refuses a host with a sandbox or with a change of its own, and leaves it as it was. */
+async function refuseChangedHost(): Promise<void> {
   const node = await clone(4, []);
   const sandbox = await runs(node, kept);
   const token = await cli(members[0]!, "cluster", "token");
@@ -92,9 +95,10 @@ it("refuses a host with a sandbox or with a change of its own, and leaves it as 
   expect(await tryJoin()).toContain(`which a join would drop (template ${onDemand})`);
   expect(await readKey()).toBe(key);
   await node.stop();
-});
+}
 
-it("admits the host of a newer image once its further template is merged into the cluster", async () => {
+/** Admits the host of a newer image once its further template is merged into the cluster. */
+async function admitNewerImage(): Promise<void> {
   await builder.start();
   const added = await site.build(builder, { writable_layer_size: "48Mi" });
   const file = join(site.dir, "backup");
@@ -105,4 +109,11 @@ it("admits the host of a newer image once its further template is merged into th
   await cli(members[0]!, "restore", file, "--merge");
   await formed([...members, node]);
   await runs(node, added);
+}
+
+it("hosts of one machine image form a cluster, which admits later hosts if nothing is lost", async () => {
+  await formCluster();
+  await admitLaterHost();
+  await refuseChangedHost();
+  await admitNewerImage();
 });

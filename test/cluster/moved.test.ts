@@ -49,7 +49,8 @@ beforeAll(async () => {
 
 afterAll(() => Promise.all([...nodes, otherNode].map((node) => node.remove())));
 
-it("find each other again after one connect each, without a quorum and without a restart", async () => {
+/** The members find each other again after one connect each, without a quorum and without a restart. */
+async function reconnectMembers(): Promise<void> {
   await Promise.all(nodes.map((node) => node.stop()));
   listenEnv.TEMPLATECENTER_P2P_LISTEN = "/ip4/127.0.0.1/tcp/0";
   await Promise.all(nodes.map((node) => node.start()));
@@ -66,9 +67,10 @@ it("find each other again after one connect each, without a quorum and without a
   await until("the record to say where they are", ({ members }) =>
     members.every(({ addresses }) => String(addresses).startsWith("/ip4/127.0.0.1/")),
   );
-});
+}
 
-it("reports which node responds at an address instead of a member", async () => {
+/** A connect reports which node responds at an address instead of a member. */
+async function connectToWrongNodes(): Promise<void> {
   const connect = (node: TestDaemon | undefined, address: string) =>
     node?.request("POST", "/v1/cluster/connect", { address });
   const [node] = nodes as [TestDaemon];
@@ -95,4 +97,9 @@ it("reports which node responds at an address instead of a member", async () => 
     status: 403,
     body: { code: "not_a_member" },
   });
+}
+
+it("`cluster connect` reunites members with new addresses, and says why an address is wrong", async () => {
+  await reconnectMembers();
+  await connectToWrongNodes();
 });

@@ -11,6 +11,7 @@ import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { damageChunk, listStoredChunks } from "../support/packs.ts";
+import { scaled } from "../support/time-scale.ts";
 
 /** Files that no start reads, so a guest has to fetch each of them when it is asked to. */
 const FILES = Object.fromEntries(
@@ -90,16 +91,18 @@ afterAll(async () => {
   await rm(dir, { recursive: true, force: true });
 });
 
-it("starts on a node that has joined later, without the image", async () => {
+/** Starts on a node that has joined later, without the image. */
+async function startWithoutImage(): Promise<void> {
   expect(await node("c").names("templates")).toEqual([]);
   await start("c", "plain", { name: "reader" });
   await expectFile("c", "reader", "first");
   const probed = await start("c", "probed");
   expect(await fetchSandbox(probed, "/health")).toBe("ok\n");
   expect(await node("c").names("artifacts/sha256")).toEqual([]);
-});
+}
 
-it("pauses, snapshots and moves a sandbox there, still without the image", async () => {
+/** Pauses, snapshots and moves a sandbox there, still without the image. */
+async function pauseSnapshotAndMove(): Promise<void> {
   await cli("c", "sandbox", "pause", "reader");
   const refused = await node("a").request("DELETE", "/v1/templates/plain");
   expect(refused.body["code"]).toBe("template_in_use");
@@ -111,9 +114,10 @@ it("pauses, snapshots and moves a sandbox there, still without the image", async
   await cli("b", "sandbox", "move", "moved", "c");
   await expectFile("c", "moved", "first");
   expect(await node("c").names("artifacts/sha256")).toEqual([]);
-});
+}
 
-it("boots a stopped sandbox again there, and commits it", async () => {
+/** Boots a stopped sandbox again there, and commits it. */
+async function rebootAndCommit(): Promise<void> {
   await start("c", "plain", { name: "work" });
   await cli("c", "sandbox", "exec", "work", "--", "/bin/sh", "-c", "echo kept > /root/note");
   await cli("c", "sandbox", "stop", "work");
@@ -122,9 +126,10 @@ it("boots a stopped sandbox again there, and commits it", async () => {
   await start("c", "committed", { name: "heir" });
   expect(await cli("c", "sandbox", "exec", "heir", "--", "/bin/cat", "/root/note")).toBe("kept\n");
   for (const name of ["work", "heir"]) await cli("c", "sandbox", "delete", name);
-});
+}
 
-it("runs an image in one command on each of the nodes", async () => {
+/** Runs an image in one command on each of the nodes. */
+async function runOnEachNode(): Promise<void> {
   for (const name of nodes.keys()) {
     const run = [
       "run",
@@ -142,9 +147,10 @@ it("runs an image in one command on each of the nodes", async () => {
     ({ purpose }) => purpose === "image",
   );
   expect(made).toMatchObject([{ on_demand: true, desired_nodes: { length: 2 } }]);
-});
+}
 
-it("gives a holder's guest a damaged chunk from the other holder, and repairs the copy", async () => {
+/** Gives a holder's guest a damaged chunk from the other holder, and repairs the copy. */
+async function repairDamagedChunk(): Promise<void> {
   const store = join(node("b").dataDir, "artifacts/chunks");
   const reader = new ChunkReader(store);
   onTestFinished(() => reader.close());
@@ -161,9 +167,10 @@ it("gives a holder's guest a damaged chunk from the other holder, and repairs th
   expect(content.includes(reader.read(hash)!)).toBe(true);
   expect(isCachePack(reader.locate(hash)!.pack)).toBe(false);
   await cli("b", "sandbox", "delete", "at-holder");
-});
+}
 
-it("keeps its sandboxes reading when a holder is lost, and takes that holder's place", async () => {
+/** Keeps its sandboxes reading when a holder is lost, and takes that holder's place. */
+async function loseHolder(): Promise<void> {
   await waitFor("three voters", async () => {
     const { quorum } = (await node("c").get("/v1/cluster")) as { quorum: Row };
     return (quorum["voters"] as string[]).length === 3 && quorum["changing"] !== true;
@@ -178,4 +185,17 @@ it("keeps its sandboxes reading when a holder is lost, and takes that holder's p
   expect(await node("c").names("artifacts/sha256")).toContain(String(artifact_digest).slice(7));
   await start("c", "plain", { name: "after" });
   await expectFile("c", "after", "second");
-});
+}
+
+it(
+  "guests read an image on demand through their whole life, despite damage and a lost holder",
+  { timeout: scaled(600_000) },
+  async () => {
+    await startWithoutImage();
+    await pauseSnapshotAndMove();
+    await rebootAndCommit();
+    await runOnEachNode();
+    await repairDamagedChunk();
+    await loseHolder();
+  },
+);

@@ -32,7 +32,8 @@ const repaired = (at: number, name: string, isRight: (holders: number[]) => bool
     return template["status"] === "READY" && isRight(toIndexes(template)) && toIndexes(template);
   });
 
-it("costs other nodes nothing, starts there, and is kept while they use it", async () => {
+/** Costs other nodes nothing, starts there, and is kept while they use it. */
+async function startOnOtherNode(): Promise<void> {
   const { job, holders, others } = await create("two", 2);
   const [other = 0] = others;
   const node = own.node(other);
@@ -54,9 +55,10 @@ it("costs other nodes nothing, starts there, and is kept while they use it", asy
   expect((await remove()).status).toBe(200);
   await own.forgets(job);
   expect(await node.names("templates")).toEqual([]);
-});
+}
 
-it("hands the only copy over before its node is empty, and exports it from any node", async () => {
+/** Hands the only copy over before its node is empty, and exports it from any node. */
+async function drainOnlyHolder(): Promise<void> {
   const { holders, others } = await create("drained", 1);
   const [[holder = 0], [other = 0]] = [holders, others];
   const name = TestCluster.nodeId(holder);
@@ -71,9 +73,10 @@ it("hands the only copy over before its node is empty, and exports it from any n
   const [next = 0] = await repaired(other, "drained", (now) => !now.includes(holder));
   expect(await own.holders(other, "drained")).toContain(TestCluster.nodeId(next));
   await own.node(other).cli(["cluster", "undrain", name]);
-});
+}
 
-it("builds the image again when its only holder stays down", async () => {
+/** Builds the image again when its only holder stays down. */
+async function loseOnlyHolder(): Promise<void> {
   const { job, holders, others } = await create("lost", 1);
   const [[holder = 0], [other = 0]] = [holders, others];
   const artifact = `/v1/artifacts/${String(job.artifact_id)}`;
@@ -89,4 +92,10 @@ it("builds the image again when its only holder stays down", async () => {
   await repaired(other, "lost", (now) => !now.includes(holder));
   expect(await own.node(other).get(artifact)).toMatchObject({ status: "READY", digest });
   expect((await own.start(other, "lost", "after")).status).toBe(201);
+}
+
+it("an on-demand image stays available while its holders are drained and lost", async () => {
+  await startOnOtherNode();
+  await drainOnlyHolder();
+  await loseOnlyHolder();
 });

@@ -39,10 +39,11 @@ describe("a snapshot that only one member has", () => {
   let id: string;
   beforeAll(async () => {
     id = await freezeAt(2, "sb-only");
-    await cluster.inSync();
+    await cluster.inSync([0, 1, 2], WAIT_MS);
   });
 
-  it("prevents the removal of that member, and is listed", async () => {
+  /** The refusal of a removal or a leave lists the snapshot. */
+  async function refuseRemoval(): Promise<void> {
     const response = await node(0).request("DELETE", "/v1/nodes/node-2");
     expect(response).toMatchObject({
       status: 409,
@@ -54,10 +55,11 @@ describe("a snapshot that only one member has", () => {
       expect(refused.stderr).toContain(`only node-2 has ${id} (kept)`);
       expect(refused.stderr).toContain("--accept-data-loss");
     }
-    expect((await cluster.state(0)).members).toHaveLength(3);
-  });
+    expect((await cluster.state(0)).members.map(({ node_id }) => node_id)).toContain("node-2");
+  }
 
-  it("is FAILED in the cluster that lost it, and READY again when the node returns", async () => {
+  /** The snapshot is FAILED in the cluster that lost it, and READY again when the node returns. */
+  async function loseAndRegain(): Promise<void> {
     const args = ["cluster", "remove", "node-2", "--accept-data-loss"];
     expect(await node(0).cli(args)).toMatchObject({ code: 0 });
     const lost = await known(1, id, { status: "FAILED" });
@@ -74,6 +76,11 @@ describe("a snapshot that only one member has", () => {
     const back = await known(0, id, { status: "READY" });
     expect(back["last_error"]).toBe("");
     expect((await own.start(2, id, "sb-again")).status).toBe(201);
+  }
+
+  it("goes only with --accept-data-loss, and returns with its node", async () => {
+    await refuseRemoval();
+    await loseAndRegain();
   });
 });
 
@@ -89,7 +96,9 @@ describe("a node with templates of its own", () => {
     const refused = await join("--discard");
     expect(refused.code).toBe(4);
     // The other template is from a file, which no registry delivers.
-    expect(refused.stderr).toMatch(/only node-3 has tpl-[^,]+, tpl-[^,]+, which cannot be rebuilt/);
+    expect(refused.stderr).toMatch(
+      new RegExp(`only node-${index} has tpl-[^,]+, tpl-[^,]+, which cannot be rebuilt`),
+    );
     expect(refused.stderr).toContain(`${committed.template_id} (own)`);
     expect(refused.stderr).not.toContain(id);
     expect(await join("--discard", "--accept-data-loss")).toMatchObject({ code: 0 });

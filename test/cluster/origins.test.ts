@@ -30,7 +30,8 @@ async function tamper(artifactId: string): Promise<void> {
   }
 }
 
-it("a member refuses an artifact whose provenance was changed, and takes the others", async () => {
+/** A member refuses an artifact whose provenance was changed, and takes the others. */
+async function refuseChangedProvenance(): Promise<void> {
   const first = own.node(0);
   const [good, bad] = [await own.build(0, "good"), await own.build(0, "bad")];
   await first.stop();
@@ -81,9 +82,10 @@ it("a member refuses an artifact whose provenance was changed, and takes the oth
   await own.heldBy(0, (await own.build(0, "bad")).template_id, [0, 1]);
   expect(await view(bad.artifact_id)).toBe("member");
   expect(await view(good.artifact_id)).toBe("member");
-});
+}
 
-it("a committed sandbox says so, and reaches the other member", async () => {
+/** A committed sandbox says so, and reaches the other member. */
+async function commitSandbox(): Promise<void> {
   const { template_id } = await own.build(0, "good");
   await own.heldBy(0, template_id, [0, 1]);
   expect((await own.start(0, template_id, "sb-1")).status).toBe(201);
@@ -95,4 +97,9 @@ it("a committed sandbox says so, and reaches the other member", async () => {
     provenance_status: "member",
     provenance: { node_id: "node-0", options: { made_from: "sandbox" } },
   });
+}
+
+it("members accept only artifacts with a valid provenance, also those of commits", async () => {
+  await refuseChangedProvenance();
+  await commitSandbox();
 });

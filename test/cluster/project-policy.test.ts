@@ -206,4 +206,6 @@ it("follows a move and a takeover, and reaches a node that was away", async () =
   );
   expect(await examine(id)).toEqual(RESTRICTED);
   await awaitPolicy(id, POLICY);
+  await b.start();
+  await waitFor("b to drop its copy", async () => (await b.sandboxFolders()).length === 0);
 });

@@ -1,4 +1,4 @@
-/** Suspends a project that has real guests on three nodes. Each test continues the previous test. */
+/** Suspends a project that has real guests on three nodes. */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { join } from "node:path";
@@ -105,7 +105,8 @@ beforeAll(async () => {
 }, scaled(180_000));
 afterAll(() => Promise.all([a, b, c].map((node) => node.remove())));
 
-it("pauses sandboxes, ends streams and builds, and names the node that is away", async () => {
+/** Pauses sandboxes, ends streams and builds, and names the node that is away. */
+async function suspendProject(): Promise<void> {
   const steps = [{ type: "run", words: ["/bin/sh", "-c", "echo step-$((1+1)); sleep 8"] }];
   await c.kill();
   build = await acme.json("POST", "/v1/templates/build", {
@@ -142,9 +143,10 @@ it("pauses sandboxes, ends streams and builds, and names the node that is away",
     /unpaid.*Node c has not confirmed/s,
   );
   expect(await operator.shell("bystander", "cat /memory/word")).toBe("bystander\n");
-});
+}
 
-it("a returning node follows by itself, and every node refuses tokens and ports", async () => {
+/** A returning node follows by itself, and every node refuses tokens and ports. */
+async function bringNodeBack(): Promise<void> {
   await c.start();
   await expect.poll(() => isPortOpen("durable"), POLL).toBe(false);
   await expect
@@ -162,9 +164,10 @@ it("a returning node follows by itself, and every node refuses tokens and ports"
     );
     expect(await requestPorts(node)).toEqual([403, 403]);
   }
-});
+}
 
-it("an operator can move, reboot and back up, but runs nothing", async () => {
+/** An operator can move, reboot and back up, but runs nothing. */
+async function operateWhileSuspended(): Promise<void> {
   for (const [verb, body] of [
     ["resume"],
     ["fork", {}],
@@ -191,9 +194,10 @@ it("an operator can move, reboot and back up, but runs nothing", async () => {
     await restored.remove();
   }
   expect(await readBuild()).toMatchObject({ status: "RUNNING" });
-});
+}
 
-it("the resume continues only what the suspension has paused", async () => {
+/** The resume continues only what the suspension has paused. */
+async function resumeProject(): Promise<void> {
   expect(await cli(b, "project resume acme --timeout 5m")).toBe("project acme is resumed\n");
   for (const name of WITH_MEMORY) expect(await read(name)).toMatchObject({ status: "RUNNING" });
   expect(await read("paused")).toMatchObject({ status: "PAUSED" });
@@ -211,4 +215,15 @@ it("the resume continues only what the suspension has paused", async () => {
   await expect.poll(readBuild, POLL).toMatchObject({ status: "READY" });
   const audit = await cli(a, "audit --json");
   for (const verb of ["suspend", "resume"]) expect(audit).toContain(`/v1/projects/{name}/${verb}`);
-});
+}
+
+it(
+  "a suspended project runs nothing on any node, and continues where it was",
+  { timeout: scaled(480_000) },
+  async () => {
+    await suspendProject();
+    await bringNodeBack();
+    await operateWhileSuspended();
+    await resumeProject();
+  },
+);

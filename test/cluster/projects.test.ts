@@ -76,7 +76,9 @@ it("builds a Dockerfile with the project's own uploads and build cache", async (
     const built = await a.cli([...server, "tpl", "build", join(dir, "app"), ...flags]);
     expect(built.code, built.stderr).toBe(0);
     await a.cli([...server, "sandbox", "run", "app", "--name", "app"]);
-    return customer.shell("app", "cat /note");
+    const note = await customer.shell("app", "cat /note");
+    await customer.json("DELETE", "/v1/sandboxes/app");
+    return note;
   };
   const notes = [await build(one, "one"), await build(two, "two")];
   for (const note of notes) expect(note).toMatch(/^copied\n[0-9a-f-]{36}\n$/);

@@ -23,15 +23,17 @@ const untilProbe = (node: TestDaemon, text: string) =>
 const untilReady = (...nodes: TestDaemon[]) =>
   Promise.all(nodes.map((node) => untilProbe(node, "\nok\n")));
 
-it("a waiting node is alive and not ready, and says what it waits for", async () => {
+/** A waiting node is alive and not ready, and says what it waits for. */
+async function waitForPeers(): Promise<void> {
   await launch(a);
   await untilProbe(a, "nothing listens there");
   expect(await probe(a)).toMatch(/^\[-\]cluster waits for [^]*\nunavailable\n$/m);
   await Promise.all([launch(b), launch(c)]);
   await untilReady(a, b, c);
-});
+}
 
-it("a restarted node is ready only when it has the changes, and can replace another's vote", async () => {
+/** A restarted node is ready only when it has the changes, and can replace another's vote. */
+async function restartMember(): Promise<void> {
   await c.stop();
   await cli(a, "project create missed");
   await c.start();
@@ -39,9 +41,10 @@ it("a restarted node is ready only when it has the changes, and can replace anot
   // Unlike the request for one project, the list never asks other nodes.
   expect(await c.items("/v1/projects")).toMatchObject([{ name: "missed" }]);
   await cli(c, "project create later");
-});
+}
 
-it("a node stays ready without a quorum, but does not become ready without one", async () => {
+/** A node stays ready without a quorum, but does not become ready without one. */
+async function loseQuorum(): Promise<void> {
   await c.kill();
   await waitFor(
     "the loss",
@@ -54,9 +57,10 @@ it("a node stays ready without a quorum, but does not become ready without one",
     "[-]cluster waits for a quorum: no connection to node-0, node-2",
   );
   await Promise.all([a.start(), c.start(), untilReady(b)]);
-});
+}
 
-it("a node that has left is not ready, and stays alive during its restart", async () => {
+/** A node that has left is not ready, and stays alive during its restart. */
+async function leaveCluster(): Promise<void> {
   const seen = new Set<string>();
   const watching = waitFor("the restart", async () => {
     const text = await probe(c, "/healthz").catch(() => "");
@@ -67,9 +71,18 @@ it("a node that has left is not ready, and stays alive during its restart", asyn
   await watching;
   expect(seen).toContain("[+]restart the daemon restarts: this node has left its cluster\nok\n");
   expect(await probe(c)).toContain("[-]cluster this node has left its cluster");
-});
+}
 
-it("that node is ready again in a cluster that an operator founds with it", async () => {
+/** That node is ready again in a cluster that an operator founds with it. */
+async function foundNewCluster(): Promise<void> {
   await cli(c, "cluster token");
   await untilReady(c);
+}
+
+it("a node is ready exactly when it serves its cluster", async () => {
+  await waitForPeers();
+  await restartMember();
+  await loseQuorum();
+  await leaveCluster();
+  await foundNewCluster();
 });

@@ -62,7 +62,8 @@ beforeAll(async () => {
 });
 afterAll(() => site.remove());
 
-it("replaces a lost disk, and gets the snapshot that only it had from a backup", async () => {
+/** Replaces a lost disk, and gets the snapshot that only it had from a backup. */
+async function replaceDisk(): Promise<void> {
   const snapshot = await freeze(e, web);
   await whole([a, b, c, d, e]);
   await documented(a, "backup FILE", { FILE });
@@ -78,9 +79,10 @@ it("replaces a lost disk, and gets the snapshot that only it had from a backup",
   await documented(a, "restore FILE --merge", { FILE });
   await runs(e, "web");
   await runs(a, snapshot);
-});
+}
 
-it("works on without a minority, and replaces it", async () => {
+/** Works on without a minority, and replaces it. */
+async function replaceMinority(): Promise<void> {
   await Promise.all([d.remove(), e.remove()]);
   await change(a, "PUT", "/v1/tags/meanwhile", { template_id: web });
   await documented(a, "cluster remove NODE", { NODE: "d" });
@@ -89,9 +91,10 @@ it("works on without a minority, and replaces it", async () => {
   [d, e] = await Promise.all([start("d"), start("f")]);
   await grow([a, b, c], [d, e]);
   for (const node of [d, e]) await runs(node, "meanwhile");
-});
+}
 
-it("forms a cluster of the survivors of a majority, with all that any of them holds", async () => {
+/** Forms a cluster of the survivors of a majority, with all that any of them holds. */
+async function surviveMajority(): Promise<void> {
   const own = await site.build(b, { distribution_scope: ["b"], writable_layer_size: "24Mi" });
   const snapshot = await freeze(b, own);
   away = await freeze(c, web);
@@ -125,9 +128,10 @@ it("forms a cluster of the survivors of a majority, with all that any of them ho
     "the lost snapshot to say so",
     async () => (await a.get(`/v1/snapshots/${away}`))["status"] === "FAILED",
   );
-});
+}
 
-it("keeps a returning node out, and then takes it in with what it holds", async () => {
+/** Keeps a returning node out, and then takes it in with what it holds. */
+async function takeNodeBack(): Promise<void> {
   await whole([a, b]);
   const tag = await a.get("/v1/tags/web");
   await c.start();
@@ -145,9 +149,10 @@ it("keeps a returning node out, and then takes it in with what it holds", async 
   await whole([a, b, c]);
   expect(await c.get("/v1/tags/web")).toEqual(tag);
   for (const node of [a, c]) await runs(node, away);
-});
+}
 
-it("brings a node from an old image of its disk up to date, also with deletions", async () => {
+/** Brings a node from an old image of its disk up to date, also with deletions. */
+async function restoreOldDisk(): Promise<void> {
   const image = join(site.dir, "disk");
   await c.stop();
   await cp(c.dataDir, image, { recursive: true, filter: (path) => !path.endsWith(".sock") });
@@ -162,4 +167,12 @@ it("brings a node from an old image of its disk up to date, also with deletions"
   await whole([a, b, c]);
   expect((await c.request("GET", "/v1/tags/meanwhile")).status).toBe(404);
   await runs(c, "later");
+}
+
+it("the documented commands recover from each loss", async () => {
+  await replaceDisk();
+  await replaceMinority();
+  await surviveMajority();
+  await takeNodeBack();
+  await restoreOldDisk();
 });

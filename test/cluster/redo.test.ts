@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { open, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it } from "vitest";
 import type { TestCluster } from "../support/cluster.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
 import { TemplateCluster } from "../support/template-cluster.ts";
@@ -18,63 +18,61 @@ beforeAll(async () => {
   template = (await own.build(0, "small")).template_id;
   // A redo that succeeds has kept the root filesystem, because the image is gone.
   await own.removeImage("small");
+  // The replicas begin with different generations.
+  await cluster.inSync();
+  await own.redone(1, template, { distribution_scope: ["node-2"] });
+  await cluster.inSync();
 });
 afterAll(() => own.remove());
 
-describe("redo", () => {
-  const folders = (index: number) => cluster.node(index).names("templates");
+const folders = (index: number) => cluster.node(index).names("templates");
 
-  // The replicas begin with different generations.
-  beforeAll(async () => {
-    await cluster.inSync();
-    await own.redone(1, template, { distribution_scope: ["node-2"] });
-    await cluster.inSync();
+/** A redo of all nodes keeps the old snapshot for running sandboxes until they end. */
+async function redoAllNodes(): Promise<void> {
+  expect((await own.start(0, template, "sb-old")).body).toMatchObject({ generation: 1 });
+  expect(await own.redone(0, template, { memory_only: true })).toMatchObject({
+    status: "READY",
+    redo_mode: "ALL",
+    ready_node_count: 3,
   });
+  await cluster.inSync();
+  expect(await own.generations(template)).toEqual([3, 3, 3]);
+  expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
+  // This also holds after a restart.
+  await cluster.node(0).kill();
+  await cluster.node(0).start();
+  await cluster.inSync();
+  expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
+  expect((await own.start(0, template, "sb-new")).body).toMatchObject({ generation: 3 });
+  for (const id of ["sb-old", "sb-new"]) await own.stop(0, id);
+  await waitFor("the old one to go", async () => (await folders(0)).length === 1);
+  expect(await folders(0)).toEqual([`${template}.g3`]);
+}
 
-  it("with ALL, keeps the old snapshot for running sandboxes until they end", async () => {
-    expect((await own.start(0, template, "sb-old")).body).toMatchObject({ generation: 1 });
-    expect(await own.redone(0, template, { memory_only: true })).toMatchObject({
-      status: "READY",
-      redo_mode: "ALL",
-      ready_node_count: 3,
-    });
-    await cluster.inSync();
-    expect(await own.generations(template)).toEqual([3, 3, 3]);
-    expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
-    // This also holds after a restart.
-    await cluster.node(0).kill();
-    await cluster.node(0).start();
-    await cluster.inSync();
-    expect(await folders(0)).toEqual([`${template}.g1`, `${template}.g3`]);
-    expect((await own.start(0, template, "sb-new")).body).toMatchObject({ generation: 3 });
-    for (const id of ["sb-old", "sb-new"]) await own.stop(0, id);
-    await waitFor("the old one to go", async () => (await folders(0)).length === 1);
-    expect(await folders(0)).toEqual([`${template}.g3`]);
+/** Invalid or pointless requests are refused before anything changes. */
+async function refuseInvalidRedos(): Promise<void> {
+  const before = await own.generations(template);
+  expect((await own.redo(0, template, { failed_only: true })).body).toMatchObject({
+    code: "no_failed_template_replicas",
   });
-
-  it("refuses invalid or pointless requests before it changes anything", async () => {
-    const before = await own.generations(template);
-    expect((await own.redo(0, template, { failed_only: true })).body).toMatchObject({
-      code: "no_failed_template_replicas",
-    });
-    const unknown = await own.redo(0, template, { distribution_scope: ["zz", "node-1", "aa"] });
-    expect(unknown.body).toMatchObject({
-      code: "invalid_request",
-      detail: "target nodes are not healthy or not found: aa,zz",
-    });
-    expect((await own.redo(0, template, { redo_mode: "NODES" })).status).toBe(400);
-    const none = await cluster.node(0).request("POST", "/v1/templates/tpl-none/redo", {});
-    expect(none.body).toMatchObject({ code: "template_not_found" });
-    expect(await own.generations(template)).toEqual(before);
-    const { code, stdout } = await cluster
-      .node(0)
-      .cli(["tpl", "redo", template, "--node", "node-1", "--wait", "--json"]);
-    expect(code, stdout).toBe(0);
-    expect(JSON.parse(stdout)).toMatchObject({ status: "READY", redo_mode: "NODES" });
+  const unknown = await own.redo(0, template, { distribution_scope: ["zz", "node-1", "aa"] });
+  expect(unknown.body).toMatchObject({
+    code: "invalid_request",
+    detail: "target nodes are not healthy or not found: aa,zz",
   });
-});
+  expect((await own.redo(0, template, { redo_mode: "NODES" })).status).toBe(400);
+  const none = await cluster.node(0).request("POST", "/v1/templates/tpl-none/redo", {});
+  expect(none.body).toMatchObject({ code: "template_not_found" });
+  expect(await own.generations(template)).toEqual(before);
+  const { code, stdout } = await cluster
+    .node(0)
+    .cli(["tpl", "redo", template, "--node", "node-1", "--wait", "--json"]);
+  expect(code, stdout).toBe(0);
+  expect(JSON.parse(stdout)).toMatchObject({ status: "READY", redo_mode: "NODES" });
+}
 
-it("a failed redo leaves the old replicas in service, and succeeds after the repair", async () => {
+/** A failed redo leaves the old replicas in service, and succeeds after the repair. */
+async function failAndRepair(): Promise<void> {
   await cluster.inSync();
   const before = await own.generations(template);
   // The root filesystem is damaged on every disk, so no node can deliver it.
@@ -106,7 +104,7 @@ it("a failed redo leaves the old replicas in service, and succeeds after the rep
     template_status: "READY",
   });
   for (const index of [1, 2]) expect(await superblock(index)).toEqual(good);
-});
+}
 
 async function findRootfs(index: number): Promise<string> {
   const root = join(cluster.node(index).dataDir, "artifacts/sha256");
@@ -127,7 +125,8 @@ async function superblock(index: number, change?: Buffer): Promise<Buffer> {
   }
 }
 
-it("of a deletion and a redo, exactly one succeeds, completely", async () => {
+/** Of a deletion and a redo, exactly one succeeds, completely. */
+async function raceWithDeletion(): Promise<void> {
   await cluster.inSync();
   const requested = [
     own.redo(1, template),
@@ -143,4 +142,11 @@ it("of a deletion and a redo, exactly one succeeds, completely", async () => {
       status: "READY",
     });
   }
+}
+
+it("a template stays in service through redos that succeed, fail or meet its deletion", async () => {
+  await redoAllNodes();
+  await refuseInvalidRedos();
+  await failAndRepair();
+  await raceWithDeletion();
 });

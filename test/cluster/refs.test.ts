@@ -21,7 +21,8 @@ beforeAll(async () => {
 });
 afterAll(() => own.remove());
 
-it("refs of both kinds survive a restart, and another runtime's report releases only its own", async () => {
+/** Refs of both kinds survive a restart, and another runtime's report releases only its own. */
+async function restartNode(): Promise<void> {
   await cluster.node(2).kill();
   await cluster.node(2).start();
   await cluster.until(2, "its cluster", (state) => state.clustered && state.quorum.available);
@@ -32,9 +33,10 @@ it("refs of both kinds survive a restart, and another runtime's report releases 
     expect((await cluster.node(index).request("PUT", path, observed)).status).toBe(204);
   }
   expect(await own.findUsers(templateId, 0)).toEqual(["sb-driven@node-1"]);
-});
+}
 
-it("reports the node that does not respond; its refs disappear when it is removed", async () => {
+/** Reports the node that does not respond; its refs disappear when it is removed. */
+async function removeNode(): Promise<void> {
   await cluster.node(1).kill();
   const found = await own.refs(templateId, 0);
   expect(found["unanswered"]).toMatchObject([{ node_id: "node-1" }]);
@@ -60,4 +62,9 @@ it("reports the node that does not respond; its refs disappear when it is remove
   expect(await own.refs(templateId, 2).catch((error: unknown) => String(error))).toContain(
     "template_not_found",
   );
+}
+
+it("refs survive their node's restart and death, but not its removal", async () => {
+  await restartNode();
+  await removeNode();
 });

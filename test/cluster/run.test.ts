@@ -58,11 +58,14 @@ const list = async (path: string) => (await admin(0, "GET", path)).body["items"]
 
 test("requests at both nodes at once share one job and one template, which a local image keeps", async () => {
   const image = await makeImage("shared", "one");
+  const [jobs, templates] = [await list("/v1/jobs"), await list("/v1/templates")];
   const ids = await Promise.all([0, 1, 0, 1, 0, 1].map((at) => ensure(admin, at, { image })));
   expect(new Set(ids).size).toBe(1);
   expect(await ensure(admin, 1, { image })).toBe(ids[0]);
-  expect(await list("/v1/jobs")).toHaveLength(1);
-  expect((await list("/v1/templates")).map((row) => row["expire_after_s"])).toEqual([undefined]);
+  expect(await list("/v1/jobs")).toHaveLength(jobs.length + 1);
+  expect(await list("/v1/templates")).toHaveLength(templates.length + 1);
+  const { body } = await admin(0, "GET", `/v1/templates/${String(ids[0])}`);
+  expect([body["template_id"], body["expire_after_s"]]).toEqual([ids[0], undefined]);
 });
 
 test("a changed image gets a new template, unless pull says otherwise", async () => {

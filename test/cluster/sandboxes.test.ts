@@ -176,6 +176,9 @@ describe("a delivery of a snapshot", () => {
     cluster.node(index).items(`/v1/snapshots/${id}/nodes`);
 
   it("reaches another node, where a sandbox starts from it; a deletion removes it from all nodes", async () => {
+    const listHeld = async () =>
+      (await Promise.all(cluster.nodes.map((node) => node.names("artifacts/sha256")))).flat();
+    const before = new Set(await listHeld());
     const id = await own.freeze("sb-2");
     const body = { nodes: ["node-2"], request_id: "one" };
     const all = await Promise.all([0, 1, 2].map((index) => own.deliver(index, id, body)));
@@ -216,10 +219,9 @@ describe("a delivery of a snapshot", () => {
       const artifacts = await cluster.node(0).items("/v1/artifacts");
       return !artifacts.some((one) => String(one["artifact_id"]).startsWith(id));
     });
-    await waitFor("their bytes to go", async () => {
-      const held = [0, 1, 2].map((index) => cluster.node(index).names("artifacts/sha256"));
-      return (await Promise.all(held)).every(({ length }) => length === 1);
-    });
+    await waitFor("their bytes to go", async () =>
+      (await listHeld()).every((name) => before.has(name)),
+    );
   });
 });
 
@@ -450,6 +452,7 @@ describe("a move", () => {
       code: 0,
       stdout: "node-2 is drained\nnode-2 is empty\n",
     });
+    await cluster.node(0).request("POST", "/v1/nodes/node-2/drain", { drained: false });
   });
 });
 

@@ -18,7 +18,8 @@ afterAll(() => own.remove());
 const start = async (more: Row = {}): Promise<Row> =>
   (await own.node(0).request("POST", "/v1/sandboxes", { template_id, node: "any", ...more })).body;
 
-it("gives no node more than 120 of 300 starts at one node", async () => {
+/** Gives no node more than 120 of 300 starts at one node. */
+async function spreadStarts(): Promise<void> {
   const clients = new PQueue({ concurrency: 20 });
   const started = await clients.addAll(Array.from({ length: 300 }, () => () => start()));
   expect(started.filter(({ status }) => status !== "RUNNING")).toEqual([]);
@@ -27,9 +28,10 @@ it("gives no node more than 120 of 300 starts at one node", async () => {
     expect(started.filter(({ node_id }) => node_id === `node-${index}`)).toHaveLength(length);
     expect(length).toBeLessThanOrEqual(120);
   }
-});
+}
 
-it("loses no start to a node that has just died, and lists what that node had", async () => {
+/** Loses no start to a node that has just died, and lists what that node had. */
+async function startBesideDeadNode(): Promise<void> {
   const { sandbox_id } = await start({ node: "node-2", name: "left" });
   await own.cluster.inSync();
   await own.node(2).kill();
@@ -43,11 +45,18 @@ it("loses no start to a node that has just died, and lists what that node had", 
     4,
     expect.stringContaining("--accept-data-loss"),
   ]);
-});
+}
 
-it("starts sandboxes without a quorum", async () => {
+/** Starts sandboxes without a quorum. */
+async function startWithoutQuorum(): Promise<void> {
   await own.node(1).kill();
   await waitFor("no quorum", async () => !(await own.cluster.state(0)).quorum.available);
   expect(await start()).toMatchObject({ node_id: "node-0", status: "RUNNING" });
   expect(await start({ node: "node-1" })).toMatchObject({ code: "peer_unreachable" });
+}
+
+it("starts are spread evenly, and go on while nodes die", async () => {
+  await spreadStarts();
+  await startBesideDeadNode();
+  await startWithoutQuorum();
 });

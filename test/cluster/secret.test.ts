@@ -25,7 +25,8 @@ beforeAll(async () => {
 
 afterAll(() => site.remove());
 
-it("a node says which peers it waits for, and refuses changes until then", async () => {
+/** A node says which peers it waits for, and refuses changes until then. */
+async function waitForPeers(): Promise<void> {
   const node = nodes[0]!;
   await launch(node);
   const reason = await waitsFor(node, "nothing listens there");
@@ -55,16 +56,18 @@ it("a node says which peers it waits for, and refuses changes until then", async
     expect(response, path).toMatchObject({ status: 503, body: { code: "waiting_for_cluster" } });
     expect(response.body["detail"], path).toContain(reason);
   }
-});
+}
 
-it("three nodes form one cluster, in any order", async () => {
+/** Three nodes form one cluster, in any order. */
+async function formCluster(): Promise<void> {
   await Promise.all(nodes.slice(1, 3).map((node) => launch(node)));
   await formed(nodes.slice(0, 3));
   const founders = nodes.filter(({ output }) => output.includes("is now a cluster of its own"));
   expect(founders).toHaveLength(1);
-});
+}
 
-it("a fourth node with the same settings joins, and gets the cluster's templates", async () => {
+/** A fourth node with the same settings joins, and gets the cluster's templates. */
+async function joinFourthNode(): Promise<void> {
   const id = await site.build(nodes[0]!);
   await launch(nodes[3]!);
   await formed(nodes);
@@ -73,4 +76,10 @@ it("a fourth node with the same settings joins, and gets the cluster's templates
   expect(view).toMatchObject({ tokens: [], warnings: [] });
   expect(view).not.toHaveProperty("waiting_for");
   for (const { output } of nodes) expect(output).not.toContain(site.secret);
+}
+
+it("nodes with equal settings wait for each other, form one cluster, and admit a fourth", async () => {
+  await waitForPeers();
+  await formCluster();
+  await joinFourthNode();
 });

@@ -13,10 +13,10 @@ beforeAll(async () => {
 });
 afterAll(() => own.remove());
 
-const folders = (index: number) => cluster.node(index).names("templates");
-
 describe("redo", () => {
   let template: string;
+  const listOwnFolders = async (index: number) =>
+    (await cluster.node(index).names("templates")).filter((name) => name.startsWith(template));
   beforeAll(async () => {
     await own.makeImage("small", 200_000);
     template = (await own.build(0, "small")).template_id;
@@ -43,8 +43,8 @@ describe("redo", () => {
     expect(phases).toEqual(["SNAPSHOTTING", "REGISTERING", "READY"]);
     await cluster.inSync();
     expect(await own.generations(template)).toEqual([1, 1, 2]);
-    expect(await folders(2)).toEqual([`${template}.g2`]);
-    expect(await folders(1)).toEqual([`${template}.g1`]);
+    expect(await listOwnFolders(2)).toEqual([`${template}.g2`]);
+    expect(await listOwnFolders(1)).toEqual([`${template}.g1`]);
   });
 });
 
@@ -62,7 +62,8 @@ describe("tags", () => {
   const promote = (index: number, template_id: string, expected_template_id: string) =>
     cluster.node(index).request("PUT", "/v1/tags/prod", { template_id, expected_template_id });
 
-  it("a display name moves to the newest build, and back with one command", async () => {
+  /** A display name moves to the newest build, and back with one command. */
+  async function moveDisplayName(): Promise<void> {
     for (const index of [0, 1]) {
       templates.push(await build(index, { display_name: "web" }));
       await cluster.inSync();
@@ -74,9 +75,10 @@ describe("tags", () => {
     expect(JSON.parse(back.stdout)).toMatchObject({ template_id: templates[0] });
     await cluster.inSync();
     expect(await resolved(0, "web")).toBe(templates[0]);
-  });
+  }
 
-  it("of two concurrent promotions at two nodes, one succeeds by compare-and-set", async () => {
+  /** Of two concurrent promotions at two nodes, one succeeds by compare-and-set. */
+  async function promoteConcurrently(): Promise<void> {
     const [first = "", second = ""] = templates;
     const third = await build(2, {});
     templates.push(third);
@@ -96,9 +98,10 @@ describe("tags", () => {
       const { history } = await cluster.node(index).get("/v1/tags/prod");
       expect((history as Row[]).map((step) => step["template_id"])).toEqual([first, winner]);
     }
-  });
+  }
 
-  it("a template that was protected at one node cannot be deleted at another, even with force", async () => {
+  /** A template that was protected at one node cannot be deleted at another, even with force. */
+  async function protectTemplate(): Promise<void> {
     const [first = ""] = templates;
     const path = `/v1/templates/${first}`;
     await cluster.node(0).request("PUT", `${path}/protection`, { protected: true });
@@ -112,9 +115,10 @@ describe("tags", () => {
     // The name has also pointed to another template.
     const { body } = await cluster.node(0).request("POST", "/v1/resolve", { template_id: "web" });
     expect(body).toMatchObject({ code: "template_not_found", tag: "web", template_id: first });
-  });
+  }
 
-  it("retention deletes unused templates on all nodes, but none that a tag points to", async () => {
+  /** Retention deletes unused templates on all nodes, but none that a tag points to. */
+  async function applyRetention(): Promise<void> {
     // No node has a retention configured, so the rule is only applied on request.
     const off = await cluster.node(0).cli(["retention"]);
     expect(off.stdout).toContain("no retention rule is set");
@@ -140,9 +144,10 @@ describe("tags", () => {
       const list = (await cluster.node(index).get("/v1/templates"))["items"] as Row[];
       expect(list.map((one) => one["template_id"])).toEqual([kept]);
     }
-  });
+  }
 
-  it("a prepared request becomes a template on all nodes, once, and a different one is refused", async () => {
+  /** A prepared request becomes a template on all nodes, once, and a different one is refused. */
+  async function submitPreparedRequest(): Promise<void> {
     const request = await cluster.node(0).get("/v1/templates/prod/request");
     const { annotations } = request as { annotations: Row };
     const key = "cube.master.appsnapshot.template.id";
@@ -170,5 +175,13 @@ describe("tags", () => {
     const nowhere = { ...scope, annotations: { ...annotations, [key]: "" }, template_id: "" };
     const refused = await cluster.node(0).request("POST", "/v1/templates", nowhere);
     expect(refused.body["detail"]).toBe("target nodes are not healthy or not found: zz");
+  }
+
+  it("move on any node, and keep their templates from retention", async () => {
+    await moveDisplayName();
+    await promoteConcurrently();
+    await protectTemplate();
+    await applyRetention();
+    await submitPreparedRequest();
   });
 });

@@ -50,14 +50,16 @@ afterAll(async () => {
   rmSync(dir, { recursive: true });
 });
 
-test("a template that one node is asked for becomes ready on all three", async () => {
+/** A template that one node is asked for becomes ready on all three. */
+async function createOnAllNodes(): Promise<void> {
   expect(await createTemplate(b, "first")).toMatchObject({ status: "READY", ready_node_count: 3 });
   const [own, ...others] = await listArtifacts();
   expect(own).toHaveLength(1);
   expect(others).toEqual([own, own]);
-});
+}
 
-test("two nodes make a template while the third is dead, which then catches up", async () => {
+/** Two nodes make a template while the third is dead, which then catches up. */
+async function createBesideDeadNode(): Promise<void> {
   await waitForAgreement();
   await a.kill();
   const job = await createTemplate(c, "second", { distribution_scope: ["b", "c"] });
@@ -65,11 +67,18 @@ test("two nodes make a template while the third is dead, which then catches up",
   await a.start();
   await waitForAgreement();
   expect(await a.get("/v1/templates/second")).toMatchObject({ template_id: job.template_id });
-});
+}
 
-test("deleting the templates at one node removes their files from all nodes", async () => {
+/** Deleting the templates at one node removes their files from all nodes. */
+async function deleteEverywhere(): Promise<void> {
   for (const name of ["first", "second"]) {
     expect(await a.cli(["template", "delete", name])).toMatchObject({ code: 0 });
   }
   await expect.poll(listArtifacts).toEqual([[], [], []]);
+}
+
+test("three nodes share their templates, also while one of them is dead", async () => {
+  await createOnAllNodes();
+  await createBesideDeadNode();
+  await deleteEverywhere();
 });

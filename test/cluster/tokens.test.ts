@@ -54,7 +54,8 @@ afterAll(async () => {
   await Promise.all(nodes.map((one) => one.remove()));
 });
 
-test("a token is known at every node within a second, and so is its end", async () => {
+/** A token is known at every node within a second, and so is its end. */
+async function createAndRevokeToken(): Promise<void> {
   expect(await status(1)).toBe(200);
   const { token, note } = await make(0, "--role read --name ci");
   expect(note).toContain("this is the first token");
@@ -63,9 +64,10 @@ test("a token is known at every node within a second, and so is its end", async 
   expect(await status(2, token, "/v1/gc", "POST")).toBe(403);
   await cli(1, "token revoke ci");
   await everywhere("the end of the token", async (at) => (await status(at, token)) === 401);
-});
+}
 
-test("the audit trail of all nodes is searched at any of them", async () => {
+/** The audit trail of all nodes is searched at any of them. */
+async function searchAuditTrail(): Promise<void> {
   const search = async (line: string) => {
     const { items } = JSON.parse(await cli(0, `audit ${line} --json`)) as { items: AuditEntry[] };
     return items.map(({ node_id, actor, action, result }) => [node_id, actor, action, result]);
@@ -77,9 +79,10 @@ test("the audit trail of all nodes is searched at any of them", async () => {
   expect(await search("--actor token:ci --node c")).toEqual([
     ["c", "token:ci", "POST /v1/gc", "forbidden"],
   ]);
-});
+}
 
-test("a trail that was cut at its end is found out by what other nodes have noted", async () => {
+/** A trail that was cut at its end is found out by what other nodes have noted. */
+async function cutAuditTrail(): Promise<void> {
   const report = async () =>
     JSON.parse((await node(0).cli(["audit", "verify", "--json"])).stdout) as AuditReport;
   const ofC = async () => (await report()).nodes.find(({ node_id }) => node_id === "c");
@@ -96,9 +99,10 @@ test("a trail that was cut at its end is found out by what other nodes have note
   const broken = await waitFor("node c to answer", ofC);
   expect(broken).toMatchObject({ intact: false, sequence: 1 });
   expect((await node(0).cli(["audit", "verify"])).code).toBe(1);
-});
+}
 
-test("a node that is cut off goes on with the tokens that it knows", async () => {
+/** A node that is cut off goes on with the tokens that it knows. */
+async function useTokenWithoutQuorum(): Promise<void> {
   const { token } = await make(0, "--role write --name kept");
   await everywhere("the token at all nodes", async (at) => (await status(at, token)) === 200);
   await Promise.all([node(1).kill(), node(2).kill()]);
@@ -106,4 +110,11 @@ test("a node that is cut off goes on with the tokens that it knows", async () =>
   const refused = await node(0).cli(["token", "create", "--role", "read"]);
   expect([refused.code, refused.stderr]).toEqual([75, expect.stringContaining("voters")]);
   expect(await status(0, token)).toBe(200);
+}
+
+test("all nodes enforce a token, audit its use, and keep it without a quorum", async () => {
+  await createAndRevokeToken();
+  await searchAuditTrail();
+  await cutAuditTrail();
+  await useTokenWithoutQuorum();
 });

@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import type { ClusterState } from "../support/cluster.ts";
 import { Collector } from "../support/collector.ts";
@@ -20,6 +20,17 @@ let collector: Collector;
 const nodes = new Map<unknown, TestDaemon>();
 const node = (name: unknown) => nodes.get(name)!;
 
+const readSent = () => Buffer.concat(collector.requests.map(({ body }) => body)).toString();
+
+async function waitForHealth(): Promise<void> {
+  const isWhole = async (one: TestDaemon) => {
+    const { quorum } = (await one.get("/v1/cluster")) as ClusterState;
+    const healthy = (await one.items("/v1/nodes")).filter((fact) => fact["healthy"] === true);
+    return quorum.voters.length === 3 && !quorum.changing && healthy.length === 3;
+  };
+  for (const one of nodes.values()) await waitFor("three", () => isWhole(one).catch(() => false));
+}
+
 beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-traces-"));
   collector = await Collector.start();
@@ -35,12 +46,13 @@ beforeAll(async () => {
   for (const name of ["b", "c"]) {
     await node(name).request("POST", "/v1/cluster/join", { token: body["token"] });
   }
-  const isWhole = async (one: TestDaemon) => {
-    const { quorum } = (await one.get("/v1/cluster")) as ClusterState;
-    const healthy = (await one.items("/v1/nodes")).filter((fact) => fact["healthy"] === true);
-    return quorum.voters.length === 3 && !quorum.changing && healthy.length === 3;
-  };
-  for (const one of nodes.values()) await waitFor("three", () => isWhole(one).catch(() => false));
+  await waitForHealth();
+  await waitFor("the span of a join token", () => readSent().includes("/v1/cluster/join-tokens"));
+});
+// No span may hold a value, a path or a token.
+afterEach(() => {
+  const sent = readSent();
+  expect([SECRET, dir, "tcj1."].filter((text) => sent.includes(text))).toEqual([]);
 });
 
 afterAll(async () => {
@@ -184,10 +196,6 @@ it("a job stays one trace when its leader is killed", async () => {
     `${JOB} @${next}`,
     ...others.flatMap(stepsAt),
   ]);
-});
-
-it("no span holds a value, a path or a token", () => {
-  const sent = Buffer.concat(collector.requests.map(({ body }) => body)).toString();
-  expect(sent).toContain("/v1/cluster/join-tokens");
-  expect([SECRET, dir, "tcj1."].filter((text) => sent.includes(text))).toEqual([]);
+  await node(leader).start();
+  await waitForHealth();
 });

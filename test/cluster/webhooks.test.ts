@@ -58,7 +58,8 @@ afterAll(async () => {
 });
 
 describe("a webhook of a cluster", () => {
-  it("gets each event once, and any node shows what waits on another", async () => {
+  /** The receiver gets each event once, and any node shows what waits on another. */
+  async function retryAtAnyNode(): Promise<void> {
     const { template_id } = await node("b").submit({ ...request, distribution_scope: ["c"] });
     expect(await receiver.until(template_id, "template.build_succeeded")).toEqual(LIFECYCLE_EVENTS);
 
@@ -74,7 +75,7 @@ describe("a webhook of a cluster", () => {
     await expect.poll(state).toMatchObject({ pending: 0, unanswered: [] });
     expect(receiver.taken(template_id).map(({ type }) => type)).toEqual(LIFECYCLE_EVENTS);
     expect(receiver.taken("sb-one")).toHaveLength(1);
-  });
+  }
 
   it("is one of at most 16, also when requests come through all nodes at once", async () => {
     const create = (_: unknown, at: number) =>
@@ -95,7 +96,8 @@ describe("a webhook of a cluster", () => {
     for (const name of NAMES) await waitFor(name, () => isSettled(node(name)));
   });
 
-  it("gets a template's events in order when its leader dies while they wait", async () => {
+  /** The receiver gets a template's events in order when its leader dies while they wait. */
+  async function killLeader(): Promise<void> {
     await writeFile(join(dir, "gate"), "");
     receiver.respond = (_event, response) => {
       response.setHeader("retry-after", "3000");
@@ -136,5 +138,12 @@ describe("a webhook of a cluster", () => {
       subject: template_id,
     });
     expect(await other.get("/v1/webhooks")).toMatchObject({ unanswered: [{ node_id: leader }] });
+    await node(leader).start();
+    for (const name of NAMES) await waitFor(name, () => isSettled(node(name)).catch(() => false));
+  }
+
+  it("gets each event once and in order, also when a leader dies", async () => {
+    await retryAtAnyNode();
+    await killLeader();
   });
 });

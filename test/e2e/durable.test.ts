@@ -1,4 +1,4 @@
-/** Real guests on three daemons outlive their node. Each test continues from the one before it. */
+/** Real guests on three daemons outlive their node. */
 import { existsSync } from "node:fs";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
@@ -71,69 +71,64 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([a, b, c].map((node) => node.remove())));
 
-it(
-  "continues a running sandbox from its checkpoint when told, and keeps the stale copy",
-  async () => {
-    await cli(
-      a,
-      "sandbox",
-      "run",
-      "web",
-      "--name",
-      "worker",
-      "--node",
-      "c",
-      "--checkpoint-every",
-      "3s",
-    );
-    const pid = (await shell(a, "worker", `echo before > /kept; ${SLEEPER}`)).trim();
-    const written = new Date().toISOString();
+/** Continues a running sandbox from its checkpoint when told, and keeps the stale copy. */
+async function recoverRunningSandbox(): Promise<void> {
+  await cli(
+    a,
+    "sandbox",
+    "run",
+    "web",
+    "--name",
+    "worker",
+    "--node",
+    "c",
+    "--checkpoint-every",
+    "3s",
+  );
+  const pid = (await shell(a, "worker", `echo before > /kept; ${SLEEPER}`)).trim();
+  const written = new Date().toISOString();
+  await waitFor(
+    "a checkpoint",
+    async () => ((await findCheckpoint(a, "worker"))?.taken_at ?? "") > written,
+  );
+  const { sandbox_id: id, pid: oldQemu } = await a.get("/v1/sandboxes/worker");
+  await shell(a, "worker", "echo after > /late");
+  await c.kill();
+
+  const refused = await a.request("GET", "/v1/sandboxes/worker");
+  expect(refused.body).toMatchObject({ code: "peer_unreachable" });
+  expect(refused.body["detail"]).toMatch(/may still be in use on c.*last checkpoint is \d+s old/);
+  expect((await listCluster(a))[0]?.["note"]).toMatch(
+    /sandbox recover sb-\w+ --accept-data-loss` continues it/,
+  );
+  expect((await a.cli(["sandbox", "recover", "worker"])).stderr).toContain("--accept-data-loss");
+  expect(await cli(a, "sandbox", "recover", "worker", "--accept-data-loss")).toMatch(/of \d+s ago/);
+  expect(await cli(b, "sandbox", "resume", "worker")).toMatch(
+    /was \d+s old, and later work is lost/,
+  );
+  expect(await shell(b, "worker", `cat /kept /proc/${pid}/comm`)).toBe("before\nsleep\n");
+  expect(await processesBelow(c.dataDir)).toContain(oldQemu);
+
+  await c.start();
+  await waitFor("the stale copy to be set aside", async () => {
+    const own = await c.items("/v1/sandboxes");
+    return own.length === 1 && own[0]?.["stale_copy_of"] === id;
+  });
+  expect(await processesBelow(c.dataDir)).not.toContain(oldQemu);
+  expect(await c.get("/v1/sandboxes/worker")).toMatchObject({ status: "RUNNING", move_count: 1 });
+  await cli(a, "sandbox", "resume", "worker-stale-0");
+  expect(await shell(a, "worker-stale-0", "cat /late")).toBe("after\n");
+  for (const name of ["worker", "worker-stale-0"]) await send(a, "DELETE", `/v1/sandboxes/${name}`);
+  for (const node of [a, b, c]) {
     await waitFor(
-      "a checkpoint",
-      async () => ((await findCheckpoint(a, "worker"))?.taken_at ?? "") > written,
+      "the copies to be collected",
+      async () => (await node.names("copies")).length === 0,
     );
-    const { sandbox_id: id, pid: oldQemu } = await a.get("/v1/sandboxes/worker");
-    await shell(a, "worker", "echo after > /late");
-    await c.kill();
+  }
+}
 
-    const refused = await a.request("GET", "/v1/sandboxes/worker");
-    expect(refused.body).toMatchObject({ code: "peer_unreachable" });
-    expect(refused.body["detail"]).toMatch(/may still be in use on c.*last checkpoint is \d+s old/);
-    expect((await listCluster(a))[0]?.["note"]).toMatch(
-      /sandbox recover sb-\w+ --accept-data-loss` continues it/,
-    );
-    expect((await a.cli(["sandbox", "recover", "worker"])).stderr).toContain("--accept-data-loss");
-    expect(await cli(a, "sandbox", "recover", "worker", "--accept-data-loss")).toMatch(
-      /of \d+s ago/,
-    );
-    expect(await cli(b, "sandbox", "resume", "worker")).toMatch(
-      /was \d+s old, and later work is lost/,
-    );
-    expect(await shell(b, "worker", `cat /kept /proc/${pid}/comm`)).toBe("before\nsleep\n");
-    expect(await processesBelow(c.dataDir)).toContain(oldQemu);
-
-    await c.start();
-    await waitFor("the stale copy to be set aside", async () => {
-      const own = await c.items("/v1/sandboxes");
-      return own.length === 1 && own[0]?.["stale_copy_of"] === id;
-    });
-    expect(await processesBelow(c.dataDir)).not.toContain(oldQemu);
-    expect(await c.get("/v1/sandboxes/worker")).toMatchObject({ status: "RUNNING", move_count: 1 });
-    await cli(a, "sandbox", "resume", "worker-stale-0");
-    expect(await shell(a, "worker-stale-0", "cat /late")).toBe("after\n");
-    for (const name of ["worker", "worker-stale-0"])
-      await send(a, "DELETE", `/v1/sandboxes/${name}`);
-    for (const node of [a, b, c]) {
-      await waitFor(
-        "the copies to be collected",
-        async () => (await node.names("copies")).length === 0,
-      );
-    }
-  },
-  scaled(180_000),
-);
-
-it("resumes all paused, sleeping and stopped sandboxes of a node that is lost with its disk", async () => {
+/** Resumes all paused, sleeping and stopped sandboxes of a node that is lost with its disk. */
+async function loseNodeWithDisk(): Promise<void> {
   await cli(b, "template", "durable", "web", "on");
   await waitFor("the default", async () => (await a.get("/v1/templates/web"))["durable"] === true);
   await send(a, "POST", "/v1/volumes", { name: "data", size_bytes: 32 * MIB, node: "a" });
@@ -208,4 +203,13 @@ it("resumes all paused, sleeping and stopped sandboxes of a node that is lost wi
     "the list",
     async () => !(await listCluster(c)).some(({ name }) => name === "client"),
   );
-});
+}
+
+it(
+  "durable sandboxes continue on other nodes after their daemon or their host is lost",
+  { timeout: scaled(480_000) },
+  async () => {
+    await recoverRunningSandbox();
+    await loseNodeWithDisk();
+  },
+);

@@ -34,6 +34,7 @@ beforeAll(async () => {
   balancer = await startBalancer(nodes);
   mkdirSync(join(dir, "context"));
   writeFileSync(join(dir, "context/note"), "uploaded\n");
+  await cli("sandbox run web --name one");
 });
 afterAll(async () => {
   balancer.close();
@@ -59,12 +60,12 @@ const sdk = (body: string) => {
 };
 
 it("the command line runs, copies, pauses, snapshots and builds", async () => {
-  await cli("sandbox run web --name one");
-  await cli("cp", join(dir, "context/note"), "one:/tmp/note");
-  await cli("sandbox pause one");
-  await cli("sandbox resume one");
-  expect(await cli("exec one cat /tmp/note")).toBe("uploaded\n");
-  const snapshot = /snap-\w+/.exec(await cli("snapshot create one"))![0];
+  await cli("sandbox run web --name own");
+  await cli("cp", join(dir, "context/note"), "own:/tmp/note");
+  await cli("sandbox pause own");
+  await cli("sandbox resume own");
+  expect(await cli("exec own cat /tmp/note")).toBe("uploaded\n");
+  const snapshot = /snap-\w+/.exec(await cli("snapshot create own"))![0];
   expect(await cli(`run --rm ${snapshot} cat /tmp/note`)).toBe("uploaded\n");
   const { reference } = await assembleDemoImage(join(dir, "image"));
   writeFileSync(

@@ -60,7 +60,8 @@ async function whileRequesting<T>(id: string, work: () => Promise<T>): Promise<T
   return result;
 }
 
-it("moves a running sandbox with all that it has, and sends its base only once", async () => {
+/** Moves a running sandbox with all that it has, and sends its base only once. */
+async function moveRunningSandbox(): Promise<void> {
   await post(a, "/v1/volumes", { name: "data", size_bytes: 32 * MIB });
   const volumes = [{ name: "data", path: "/data" }];
   await post(a, "/v1/sandboxes", { template_id: "web", name: "box", timeout_s: 3_600, volumes });
@@ -100,9 +101,10 @@ it("moves a running sandbox with all that it has, and sends its base only once",
   }
   expect(await shell(b, "box", "echo more >> /data/kept; cat /data/kept")).toBe("volume\nmore\n");
   await a.request("DELETE", "/v1/sandboxes/box");
-});
+}
 
-it("moves paused and stopped sandboxes, which go on from there", async () => {
+/** Moves paused and stopped sandboxes, which go on from there. */
+async function movePausedAndStopped(): Promise<void> {
   const mark = "echo kept > /kept; sync; sleep 9999 >/dev/null 2>&1 &";
   for (const name of ["paused", "stopped"]) {
     await post(a, "/v1/sandboxes", { template_id: "web", name });
@@ -124,4 +126,9 @@ it("moves paused and stopped sandboxes, which go on from there", async () => {
   await post(b, "/v1/sandboxes/paused/resume");
   expect(await shell(b, "paused", "cat /kept; pidof sleep | wc -w")).toBe("kept\n1\n");
   expect((await b.cli(["sandbox", "cp", "stopped:/kept", "-"])).stdout).toContain("kept\n");
+}
+
+it("running, paused and stopped sandboxes move with all that they have", async () => {
+  await moveRunningSandbox();
+  await movePausedAndStopped();
 });
