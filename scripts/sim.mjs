@@ -171,7 +171,7 @@ const USAGE = `npm run sim -- [options]: the cluster's protocols in simulation
   --minutes M      fresh seeds for so long
   --seeds K        so many fresh seeds
   --seed N         one seed again, in each scenario or in that of --scenario
-  --scenario S     one of ${SCENARIOS.join(", ")}, operations, disasters, identity, arbiters, scheduling, ondemand, moves, durable, volumes, bases, starts, starts/KIND, start-races, jobs, jobs/KIND, shutdown, shutdown/KIND, suspension, suspension/KIND, fleet, fleet-successors, fleet3, fleet4, fleet5, fleet20
+  --scenario S     one of ${SCENARIOS.join(", ")}, operations, disasters, identity, arbiters, scheduling, ondemand, moves, durable, volumes, bases, starts, starts/KIND, start-races, jobs, jobs/KIND, shutdown, shutdown/KIND, suspension, suspension/KIND, fleet, fleet-successors, fleet3, fleet4, fleet5, fleet20, fleet5/DAYS
   --mutants        every known mutant, or those of --scenario, each of which must be noticed
   --model N        so many sequences of operations against a model
   --jobs J         processes at once (default: one for each core)`;

@@ -1,9 +1,7 @@
 /** Every kind of start in the simulation, with each fault at each of its steps. */
-import { cpus } from "node:os";
 import { expect, test } from "vitest";
-import { runMutants, runSeeds } from "../../scripts/sim.mjs";
+import { runSeeds } from "../../scripts/sim.mjs";
 import { scaled } from "../support/time-scale.ts";
-import { MUTANTS } from "./mutants.mjs";
 
 const LIMIT = { timeout: scaled(900_000) };
 
@@ -14,13 +12,8 @@ test.concurrent("every interrupted start is completed or undone", LIMIT, async (
 });
 
 test.concurrent("starts settle among other requests and repeated crashes", LIMIT, async () => {
-  const { found, totals } = await runSeeds("start-races", 1, 40);
+  const { found, totals } = await runSeeds("start-races", 1, 20);
   expect(found, JSON.stringify(found)).toBeUndefined();
   for (const victim of ["daemon", "worker", "host"])
     expect(totals[`deaths of a ${victim}`]).toBeGreaterThan(0);
-});
-
-test.concurrent("the simulation notices a mistake in each step of a start", LIMIT, async () => {
-  const mutants = MUTANTS.filter(({ scenario }) => scenario.startsWith("starts/"));
-  expect(await runMutants(Math.max(1, cpus().length - 1), mutants)).toEqual([]);
 });

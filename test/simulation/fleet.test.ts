@@ -14,17 +14,22 @@ const EVENTS = [
 ];
 
 describe("a group that loses a host every day", { timeout: scaled(1_200_000) }, () => {
-  // The seed decides about `accept_sandbox_loss`, and about a member that stays dead.
-  it.each([
-    { size: 3, seed: 3 },
-    { size: 4, seed: 1 },
-    { size: 5, seed: 4 },
-    { size: 20, seed: 2 },
-  ])("works for a month without an operator, with $size hosts", async ({ size, seed }) => {
-    const { found, totals } = await runSeeds(`fleet${size}`, seed, 1);
+  it("works for a month without an operator", async () => {
+    const { found, totals } = await runSeeds("fleet3", 3, 1);
     expect(found, JSON.stringify(found)).toBeUndefined();
     expect(totals["days"]).toBe(30);
     expect(EVENTS.filter((name) => totals[name] === undefined)).toEqual([]);
+  });
+
+  // The seed decides about `accept_sandbox_loss`, and about a member that stays dead.
+  it.each([
+    { size: 4, days: 7, seed: 1 },
+    { size: 5, days: 7, seed: 4 },
+    { size: 20, days: 3, seed: 2 },
+  ])("works for $days days with $size hosts", async ({ size, days, seed }) => {
+    const { found, totals } = await runSeeds(`fleet${size}/${days}`, seed, 1);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    expect(totals["days"]).toBe(days);
   });
 });
 

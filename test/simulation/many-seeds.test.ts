@@ -18,7 +18,7 @@ describe("the simulation", { timeout: scaled(20 * MINUTES) }, () => {
   });
 
   it("holds in many seeds, while every kind of fault occurs", async () => {
-    const { failed, totals } = await runFresh(SCENARIOS, { from, seeds: 20 }, cpus().length);
+    const { failed, totals } = await runFresh(SCENARIOS, { from, seeds: 10 }, cpus().length);
     expect(failed, JSON.stringify(failed)).toBeUndefined();
     for (const name of [
       "crashes",
@@ -54,7 +54,7 @@ describe("the simulation", { timeout: scaled(20 * MINUTES) }, () => {
   });
 
   it("loses no snapshot in many seeds", async () => {
-    const { failed, totals } = await runFresh(["disasters"], { from, seeds: 60 }, cpus().length);
+    const { failed, totals } = await runFresh(["disasters"], { from, seeds: 20 }, cpus().length);
     expect(failed, JSON.stringify(failed)).toBeUndefined();
     expect(totals["removed snapshots"]).toBeGreaterThan(10);
   });

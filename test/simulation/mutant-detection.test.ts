@@ -6,7 +6,5 @@ import { scaled } from "../support/time-scale.ts";
 import { MUTANTS } from "./mutants.mjs";
 
 it("the simulation notices every deliberate mistake", { timeout: scaled(1_200_000) }, async () => {
-  // all-starts.test.ts runs the other mutants.
-  const mutants = MUTANTS.filter(({ scenario }) => !scenario.startsWith("starts/"));
-  expect(await runMutants(cpus().length, mutants)).toEqual([]);
+  expect(await runMutants(cpus().length, MUTANTS)).toEqual([]);
 });

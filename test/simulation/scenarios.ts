@@ -540,7 +540,9 @@ export async function simulate(name: string, seed: number): Promise<Outcome> {
   if (group === "held-names") return simulateHeldNames(kind, seed);
   if (group === "suspension") return simulateSuspensions(kind, seed);
   if (group === "shutdown") return simulateShutdowns(kind, seed);
-  const scenario = SCENARIOS[name];
+  // `fleet5/7` is the first seven days of `fleet5`.
+  const [, size, days] = /^fleet(\d+)\/(\d+)$/.exec(name) ?? [];
+  const scenario = size ? createFleetScenario(Number(size), Number(days)) : SCENARIOS[name];
   if (scenario === undefined) throw new Error(`there is no scenario ${name}`);
   tokens = 0;
   return new Simulation(scenario, seed).run();
