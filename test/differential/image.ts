@@ -26,11 +26,12 @@ const toProgram = (name: string, sourceFile: string): LayerEntry => ({
   sourceFile,
 });
 
-/** Writes the image `box` to `box.tar`, and `probe` and `copy-rules` beside it. Returns its layer. */
+/** Writes the image `box` to `box.tar`, and the host's programs beside it. Returns its layer. */
 export async function writeImage(dir: string): Promise<Buffer> {
   const probe = join(dir, "probe");
   await execa("musl-gcc", ["-static", "-O2", "-Wall", "-o", probe, join(SOURCES, "probe.c")]);
   await copyFile(join(SOURCES, "copy-rules.sh"), join(dir, "copy-rules"));
+  await copyFile(join(SOURCES, "sdk-requests.py"), join(dir, "sdk-requests"));
   const layer = await makeTar([
     ...["bin", "etc", "own", "root"].map((path): LayerEntry => ({ path, type: "directory" })),
     { path: "data", type: "directory", uid: 70, gid: 71, mode: 0o775 },

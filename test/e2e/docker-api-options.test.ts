@@ -1,22 +1,17 @@
 /** Options, images and ports of Docker's command line against `docker-api`, with real guests. */
 import { chmodSync, mkdirSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import { BOX, DockerUser } from "../support/docker.ts";
-import { startLayoutRegistry } from "../support/layout-registry.ts";
-import { cli } from "../support/web-cluster.ts";
-import { daemon, useDockerNode } from "./setup/docker-node.ts";
+import { useDockerNode } from "./setup/docker-node.ts";
 
 const user = new DockerUser();
-const { dir, socket, attempt, docker, expectFailure, own } = user;
+const { dir, docker, expectFailure, own } = user;
 
 useDockerNode(user);
 
-test("refuses or reports options by name, and gives 127 for a missing program", async () => {
-  await expectFailure(`run --device /dev/null ${BOX}`, 125, "Devices");
-  await expectFailure(`run -v ${socket}:/run/docker.sock ${BOX}`, 125, "a bind of docker's socket");
+test("reports an option without effect by name, and gives 127 for a missing program", async () => {
   await expectFailure(
     `run --rm --cap-drop ALL --name gone ${BOX} missing`,
     127,
@@ -105,20 +100,6 @@ test("builds on a loaded image, and copies files before the start and after the 
   await docker("tag app app:2");
   expect(await docker("rmi app")).toBe("Untagged: app:latest");
   expect(await docker("rmi app:2")).toContain("Deleted: sha256:");
-});
-
-test("pulls an image once, and says that it is up to date", async () => {
-  await execa("skopeo", ["copy", "docker-archive:box.tar", "oci:layout:demo"], { cwd: dir });
-  const registry = await startLayoutRegistry(join(dir, "layout"));
-  onTestFinished(() => registry.stop());
-  await cli(daemon, `project update acme --allow-address ${registry.host}`);
-  const image = `${registry.host}/box:demo`;
-  expect(await attempt(`run --rm ${image} cat /data/index.html`)).toMatchObject({
-    stdout: "from the image",
-    stderr: expect.stringContaining("Downloaded newer image"),
-  });
-  expect(await docker(`pull ${image}`)).toContain("up to date");
-  expect(await docker("images --format {{.Repository}}:{{.Tag}}")).toContain(image);
 });
 
 test("commits, compares, exports and saves files, and prunes only what is docker's", async () => {

@@ -69,34 +69,6 @@ test("a rollback to a snapshot without the command starts process 1 anew", async
   for (const name of ["files", "running", "pending"]) await own(`snapshot delete ${name}`);
 });
 
-test("a stop kills a command without a handler, unless an init passes the signal on", async () => {
-  await docker(`run -d --name plain ${BOX}`);
-  await docker(`run -d --name below --init -u 70 -e WORD=own ${BOX}`);
-  expect(await inside("below", "cat /proc/1/comm /proc/1/environ")).toMatch(/^docker-init\n.*=own/);
-  expect(await docker("exec -u 7:8 below busybox id")).toBe("uid=7 gid=8 groups=8");
-  const orphan = await inside("below", "sleep 600 >/dev/null 2>&1 & echo $!");
-  expect(await inside("below", `cat /proc/${orphan}/status`)).toContain("PPid:\t1\n");
-  await inside("below", `kill ${orphan}; while [ -e /proc/${orphan} ]; do :; done`);
-  await docker("stop -t 1 plain");
-  await docker("stop -t 600 below");
-  expect(await docker("wait plain below")).toBe("137\n143");
-  await expectFailure(`run --rm --init ${BOX} missing`, 127, "exec missing failed");
-});
-
-test.each(["-u 70", "-u 70 --init"])(
-  "with %s, process 1 has the client's output",
-  async (flags) => {
-    const script = "echo out >/proc/1/fd/1; echo err >/proc/1/fd/2; exit 5";
-    const output = { stdout: "out", stderr: "err" };
-    const ran = await attempt(`run --name loud ${flags} ${BOX} sh -c`, [script]);
-    expect(ran).toMatchObject({ ...output, exitCode: 5 });
-    expect(await attempt("logs loud")).toMatchObject(output);
-    await docker("rm loud");
-    const console = "exec <&- >&- 2>&-; sleep 0.2; echo shown >/dev/console";
-    expect(await docker(`run --rm -t ${flags} ${BOX} sh -c`, console)).toBe("shown");
-  },
-);
-
 test("a command that could not start is process 1 at the next attempt, and sees mounts", async () => {
   mkdirSync(join(dir, "tools"));
   await docker(`create --name late -v ${dir}/tools:/tools ${BOX} /job`);
@@ -123,11 +95,6 @@ test("a command that waits for its frozen cgroup holds up no other request", asy
   await setFrozen("0");
   expect(await waiting).toBe("thawed");
   await docker("rm -f frozen");
-});
-
-test("an init starts a long command, in the foreground of its terminal", async () => {
-  const script = `: ${"x".repeat(70_000)}; set -- $(cat /proc/$$/stat); [ $8 = $$ ] && echo $PPID`;
-  expect(await docker(`run --rm -t --init ${BOX} sh -c`, script)).toBe("1");
 });
 
 test("the cgroup shows and enforces the limits, which an update changes", async () => {

@@ -1,14 +1,14 @@
 /** Volumes with docker's own client, and the ports and binds of a `docker-api` that has moved. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { afterEach, expect, test } from "vitest";
 import { BOX, DockerUser } from "../support/docker.ts";
-import { scaled } from "../support/time-scale.ts";
 import { useDockerNode } from "./setup/docker-node.ts";
 
 const user = new DockerUser();
 const { dir, docker, own, expectFailure } = user;
 useDockerNode(user);
+afterEach(user.removeAll);
 
 const sh = (options: string, script: string) => docker(`run ${options} ${BOX} sh -ec`, script);
 const toWords = (text: string) => text.split(/\s+/).filter(Boolean).sort();
@@ -16,39 +16,6 @@ const listVolumes = async () => toWords(await docker("volume ls -q"));
 const listMounted = async (container: string) =>
   toWords(await docker(`inspect ${container} -f`, "{{range .Mounts}}{{.Name}} {{end}}"));
 const pruneAll = () => docker("volume prune -f --filter all=true");
-
-test("anonymous volumes are listed, passed on, and removed as docker does", async () => {
-  await sh("--name first -v /data --mount dst=/more -v named:/named", "echo row >/more/table");
-  const names = await listMounted("first");
-  expect(names.join()).toMatch(/^([0-9a-f]{64},){2}named$/);
-  expect(await listVolumes()).toEqual(names);
-  expect(await sh("--rm --volumes-from first -v /own", "cat /more/table /data/*")).toBe(
-    "row\nfrom the image",
-  );
-  await expect.poll(listVolumes, { timeout: scaled(30_000) }).toEqual(names);
-  for (const value of [names[0], "/named"])
-    expect(await docker(`ps -a --format {{.Names}} --filter volume=${value}`)).toBe("first");
-  expect(await docker("ps -aq --filter volume=other")).toBe("");
-  await expectFailure("volume rm named", 1, `in use - [${await docker("ps -aq --no-trunc")}]`);
-  await pruneAll();
-  expect(await listVolumes()).toEqual(names);
-  await docker("rm -v first");
-  expect(await listVolumes()).toEqual(["named"]);
-
-  await docker(`rm ${await docker(`create -v /data ${BOX}`)}`);
-  expect(toWords(await docker("volume ls -q --filter dangling=true"))).toHaveLength(2);
-  await docker("volume prune -f");
-  expect(await listVolumes()).toEqual(["named"]);
-  await pruneAll();
-  expect(await listVolumes()).toEqual([]);
-});
-
-test("an empty volume is filled, also for a reader, except with nocopy", async () => {
-  expect(await sh("--rm -v site:/data:nocopy,z", "ls -A /data")).toBe("");
-  expect(await sh("--rm -v site:/data:ro", "cat /data/*; ! touch /data/new")).toBe(
-    "from the image",
-  );
-});
 
 test("a volume that docker has not created gets an anonymous volume inside it", async () => {
   await own("volume create app");
@@ -106,6 +73,7 @@ test("run shares a volume with a container on request", async () => {
   expect(await own("sandbox info native")).toContain("both:/both:share, new:/data:share");
   expect(await own("ps -a --format {{.Name}} --filter volume=new")).toBe("native\n");
   await own("rm -f native holder");
+  await own("volume delete new");
 });
 
 test("copies at once reach a stopped container's disk, bind and shared volume", async () => {

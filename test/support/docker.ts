@@ -68,6 +68,14 @@ export class DockerUser {
   #url = "";
   #api: CliProcess | undefined;
 
+  /** Selects the current docker with its compose: the need `current-docker`. */
+  useCompose(): void {
+    this.program = join(CURRENT_CLIENTS, "docker");
+    const plugins = join(this.dir, "cli-plugins");
+    mkdirSync(plugins);
+    symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(plugins, "docker-compose"));
+  }
+
   /** Creates the project, and loads `BOX`. */
   async open(daemon: TestDaemon, project = "acme"): Promise<void> {
     await cli(daemon, `project create ${project}`);
@@ -150,6 +158,14 @@ export class DockerUser {
     const result = await this.attempt(line);
     expect(result.stdout + result.stderr).toContain(text);
     expect(result.exitCode).toBe(exitCode);
+  };
+
+  /** Removes docker's containers, volumes and networks, and keeps the images. */
+  removeAll = async (): Promise<void> => {
+    const ids = await this.docker("ps -aq");
+    if (ids !== "") await this.docker("rm -f", ...ids.split("\n"));
+    await this.docker("volume prune -f --filter all=true");
+    await this.docker("network prune -f");
   };
 
   async close(): Promise<void> {
