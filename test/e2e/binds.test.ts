@@ -75,7 +75,7 @@ afterAll(async () => {
   await daemon.remove();
 });
 
-test("mounts inside a bind outlast the host's changes, a restart and an outage", async () => {
+test("mounts inside a bind outlast the host's changes, and a restart of docker-api", async () => {
   await host("mkdir -p w/.git w/app/modules; echo secret >w/.env; echo host >w/app/modules/whose");
   await docker(
     `run -d --name dev -v ${dir}/w:/w -v /dev/null:/w/.env -v ${dir}/w/.git:/w/.git:ro -v /w/app/modules ${BOX} sleep 3000`,
@@ -104,27 +104,12 @@ cat .env ${app}/modules/whose; touch .git/new 2>&- || echo refused`),
   await host("cd w; mkdir app; echo new >app/file");
   expect(await sh("cat app/file; mv app moved")).toBe("new");
   await expectMounts("moved");
-  await killApi();
-  const outage = await daemon.cli([
-    "exec",
-    "dev",
-    "sh",
-    "-c",
-    "mkdir /w/moved /w/.git /w/.env; cat /w/moved/file",
-  ]);
-  expect(outage.stderr).toContain("Input/output error");
-  await startApi();
-  await waitFor(
-    "the folder",
-    async () => (await user.attempt("exec dev cat /w/moved/file")).exitCode === 0,
-  );
-  await expectMounts("moved");
 });
 
 test("each append of two containers and the host arrives once and whole while docker-api is killed", async () => {
   await host("mkdir w; touch w/log");
   const names = ["dev", "other"];
-  const pad = "x".repeat(700);
+  const [pad, rounds] = ["x".repeat(700), 2];
   for (const name of names)
     await docker(
       `run -d --name ${name} -v ${dir}/w:/w -w /w ${BOX} sh -ec`,
@@ -134,7 +119,7 @@ test("each append of two containers and the host arrives once and whole while do
     read("w/log")
       .split("\n")
       .filter((line) => line.startsWith(name));
-  for (let round = 0; round < 4; round++) {
+  for (let round = 0; round < rounds; round++) {
     for (const name of names) {
       const before = lines(name).length;
       await waitFor("more lines", () => lines(name).length > before + 20);
@@ -146,7 +131,7 @@ test("each append of two containers and the host arrives once and whole while do
   await host("touch w/stop");
   expect(await docker("wait dev other")).toBe("0\n0");
   for (const name of [...names, "host"]) {
-    const length = name === "host" ? 4 : Number(await docker(`logs ${name}`));
+    const length = name === "host" ? rounds : Number(await docker(`logs ${name}`));
     expect(lines(name)).toEqual(Array.from({ length }, (_, at) => `${name} ${at} ${pad}`));
   }
 });

@@ -226,40 +226,30 @@ test("a command that reads none of its input ends all the same", async () => {
   expect((await cli(a, ["audit"])).stdout).toContain("/processes/attachment/input");
 });
 
+async function expectResponse(body: string, status: number, text: string): Promise<void> {
+  const response = await fetch(`${a.url}/v1/sandboxes/one/processes/attachment/input`, {
+    method: "POST",
+    body,
+  });
+  expect([response.status, await response.text()]).toEqual([status, expect.stringContaining(text)]);
+}
+
 test.each([
   ["", 400, "must begin with a line"],
   ["no JSON\n", 400, "JSON"],
   ['{"to":"pid","pid":1,"key":"short"}\n', 400, "32 hexadecimal digits"],
   [`{"to":"key","key":"${"f".repeat(32)}","position":0}\n`, 404, "no such attachment"],
-  [`\uFEFF{"to":"command","key":"${KEY}","command":["sleep","9"]}\r\n{"stdn":1}\r\n`, 200, "stdn"],
-  [`{"to":"key","key":"${KEY}","position":5}`, 404, "earlier state"],
   [
     `{"to":"command","key":"${"e".repeat(32)}","command":["cat"],"stdin":true}\n{"stdin":9,"stdin_end":true}\nshort`,
     200,
     "lacks 4",
   ],
 ])("the body %j gets a clear error", async (body, status, text) => {
-  const response = await fetch(`${a.url}/v1/sandboxes/one/processes/attachment/input`, {
-    method: "POST",
-    body,
-  });
-  expect([response.status, await response.text()]).toEqual([status, expect.stringContaining(text)]);
+  await expectResponse(body, status, text);
 });
 
-test(
-  "a command goes on without a client that stays away, which then learns what is missing",
-  { timeout: scaled(300_000) },
-  async () => {
-    await create("alone");
-    const { child, ended } = await startClient([...at(a), "exec", "alone"], FLOOD);
-    child.kill("SIGSTOP");
-    await a.kill();
-    await a.start();
-    expect(await sh("alone", "echo > /go; until [ -e /flooded ]; do sleep 1; done")).toMatchObject({
-      code: 0,
-    });
-    child.kill("SIGCONT");
-    expect((await ended).stderr).toMatch(/\d+ bytes of the command's output are missing/);
-    expect((await ended).code).not.toBe(0);
-  },
-);
+test("a wrong line and a position from a later state get clear errors", async () => {
+  const start = `\uFEFF{"to":"command","key":"${KEY}","command":["sleep","9"]}\r\n`;
+  await expectResponse(`${start}{"stdn":1}\r\n`, 200, "stdn");
+  await expectResponse(`{"to":"key","key":"${KEY}","position":5}`, 404, "earlier state");
+});

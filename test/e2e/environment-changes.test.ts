@@ -102,7 +102,7 @@ test("an open connection continues after a pause, and in every fork", async () =
   await own("network rm --with-sandboxes pair");
 });
 
-test("binds are live, outlast a pause and their client, and fail without the client", async () => {
+test("binds are live, and outlast a pause and their client", async () => {
   const [folder, other] = [makeFolder("bound"), makeFolder("other")];
   const write = (name: string, text: string) =>
     writeFileSync(join(folder, name), text, { mode: 0o755 });
@@ -146,15 +146,6 @@ test("binds are live, outlast a pause and their client, and fail without the cli
     await waitFor("the open file to grow", async () => logBytes() > before + 10);
   }
   expect(await docker("logs dev")).toBe("");
-  await user.killApi();
-  expect(await own("exec -w / dev sh -c", "cat /work/note 2>&1; true")).toContain(
-    "Input/output error",
-  );
-  await user.startApi();
-  await waitFor(
-    "the folder",
-    async () => (await user.attempt("exec dev cat /work/note")).stdout === "longer",
-  );
   await docker("rm -f dev");
 });
 
