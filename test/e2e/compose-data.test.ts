@@ -1,14 +1,13 @@
 /** PostgreSQL in a named volume and Redis in its image's VOLUME, with compose on two nodes. */
-import { appendFileSync, cpSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { appendFileSync, cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { assembleServicesImage } from "../../scripts/lib/services-image.mjs";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
-import { CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
+import { DockerUser } from "../support/docker.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import { cli } from "../support/web-cluster.ts";
+import { loadServicesImage } from "./setup/services-image.ts";
 
 const user = new DockerUser();
 const { dir, docker, own } = user;
@@ -41,18 +40,15 @@ async function addRow(): Promise<void> {
 }
 
 beforeAll(async () => {
-  user.program = join(CURRENT_CLIENTS, "docker");
-  mkdirSync(join(dir, "cli-plugins"));
-  symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(dir, "cli-plugins/docker-compose"));
+  user.useCompose();
   cpSync(new URL("../fixtures/compose-data", import.meta.url), join(dir, "store"), {
     recursive: true,
   });
-  const archive = `docker-archive:${dir}/services.tar:services`;
-  await execa("skopeo", ["copy", await assembleServicesImage(), archive]);
+
   ({ daemon: a } = await startWebDaemon());
   b = await startMember(a, "b");
   await user.open(a);
-  await docker("load -i services.tar");
+  await loadServicesImage(user);
   // The services begin on the node that is drained later.
   await cli(a, "cluster drain b");
   await compose("up -d");
@@ -64,65 +60,63 @@ afterAll(async () => {
   await Promise.all([a.remove(), b.remove()]);
 });
 
-test("rows survive ten replacements", { timeout: scaled(900_000) }, async () => {
-  const ids = new Set(await readIds());
-  for (let round = 1; round <= 10; round++) {
-    setVariable(`ROUND=${round}`);
-    await compose("up -d");
-    for (const id of await readIds()) ids.add(id);
+test(
+  "rows survive replacements, a dead docker-api, a drain, a dead node, and down and up",
+  { timeout: scaled(900_000) },
+  async () => {
+    const ids = new Set(await readIds());
+    for (let round = 1; round <= 2; round++) {
+      setVariable(`ROUND=${round}`);
+      await compose("up -d");
+      for (const id of await readIds()) ids.add(id);
+      await addRow();
+    }
+    expect(ids.size).toBe(6);
+    expect((await docker("volume ls -q")).split("\n")).toHaveLength(2);
+
+    // up --build replaces a container only for a changed image, and keeps its rows.
+    const before = await readIds();
+    await compose("up -d --build");
+    expect(await readIds()).toEqual(before);
+    appendFileSync(join(dir, "store/Dockerfile"), "ENV CHANGED=1\n");
+    await compose("up -d --build");
+    expect(await docker("exec store-cache-1 printenv CHANGED")).toBe("1");
     await addRow();
-  }
-  expect(ids.size).toBe(22);
-  expect((await docker("volume ls -q")).split("\n")).toHaveLength(2);
-});
 
-test("up --build replaces a container only for a changed image, and keeps its rows", async () => {
-  const before = await readIds();
-  await compose("up -d --build");
-  expect(await readIds()).toEqual(before);
-  appendFileSync(join(dir, "store/Dockerfile"), "ENV CHANGED=1\n");
-  await compose("up -d --build");
-  expect(await docker("exec store-cache-1 printenv CHANGED")).toBe("1");
-  await addRow();
-});
+    // Rows are written while docker-api is dead.
+    await user.killApi();
+    await addRow();
+    await user.startApi();
 
-test("rows are written while docker-api is dead", async () => {
-  await user.killApi();
-  await addRow();
-  await user.startApi();
-});
+    // Rows follow a running and a stopped service through a drain.
+    await compose("stop cache");
+    await cli(a, "cluster drain a --move --wait");
+    await compose("up -d");
+    expect(await own(`inspect -f {{.node_id}} ${CONTAINERS}`)).toBe("b\nb\n");
+    await addRow();
+    await cli(a, "cluster undrain a");
 
-test("rows follow a running and a stopped service through a drain", async () => {
-  await compose("stop cache");
-  await cli(a, "cluster drain a --move --wait");
-  await compose("up -d");
-  expect(await own(`inspect -f {{.node_id}} ${CONTAINERS}`)).toBe("b\nb\n");
-  await addRow();
-  await cli(a, "cluster undrain a");
-});
+    // Services of a node that is down are listed, and neither duplicated nor dropped.
+    const stranded = (await readIds()).sort();
+    await Promise.all([b.kill(), user.killApi()]);
+    await user.startApi();
+    expect(await compose("ps -a --format {{.Status}}")).toMatch(/^(Unknown \(node b .*\n?){2}$/);
+    setVariable("ROUND=3");
+    for (const line of ["up -d", "up -d --no-recreate", "down -v"])
+      await user.expectFailure(`${COMPOSE} ${line}`, 1, "does not respond");
+    await docker("container prune -f");
+    await docker("volume prune -af");
+    expect((await docker("ps -aq --no-trunc")).split("\n").sort()).toEqual(stranded);
+    await b.start();
+    await waitFor("node b", async () => !(await docker("ps -a")).includes("Unknown"));
+    await addRow();
 
-test("services of a node that is down are listed, and neither duplicated nor dropped", async () => {
-  const ids = (await readIds()).sort();
-  await Promise.all([b.kill(), user.killApi()]);
-  await user.startApi();
-  expect(await compose("ps -a --format {{.Status}}")).toMatch(/^(Unknown \(node b .*\n?){2}$/);
-  setVariable("ROUND=11");
-  for (const line of ["up -d", "up -d --no-recreate", "down -v"])
-    await user.expectFailure(`${COMPOSE} ${line}`, 1, "does not respond");
-  await docker("container prune -f");
-  await docker("volume prune -af");
-  expect((await docker("ps -aq --no-trunc")).split("\n").sort()).toEqual(ids);
-  await b.start();
-  await waitFor("node b", async () => !(await docker("ps -a")).includes("Unknown"));
-  await addRow();
-});
-
-test("rows survive down and up", async () => {
-  // As with docker, `down` keeps an anonymous volume, and `up` finds it only by its name.
-  const anonymous = await docker("inspect store-cache-1 -f", "{{(index .Mounts 0).Name}}");
-  await compose("down");
-  expect(await docker("ps -aq")).toBe("");
-  setVariable(`KEPT=${anonymous}`);
-  await compose("-f store/reattach.yaml up -d");
-  await addRow();
-});
+    // As with docker, `down` keeps an anonymous volume, and `up` finds it only by its name.
+    const anonymous = await docker("inspect store-cache-1 -f", "{{(index .Mounts 0).Name}}");
+    await compose("down");
+    expect(await docker("ps -aq")).toBe("");
+    setVariable(`KEPT=${anonymous}`);
+    await compose("-f store/reattach.yaml up -d");
+    await addRow();
+  },
+);

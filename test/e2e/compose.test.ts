@@ -1,14 +1,14 @@
 /** The current compose with Debian's PostgreSQL, Redis and nginx on three nodes. Needs root. */
-import { cpSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
+import { cpSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { assembleServicesImage } from "../../scripts/lib/services-image.mjs";
 import type { NetworkRecord } from "../../src/domain/index.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
-import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
+import { BOX, DockerUser } from "../support/docker.ts";
 import { cli, startWebCluster } from "../support/web-cluster.ts";
 import { scaled } from "../support/time-scale.ts";
+import { loadServicesImage } from "./setup/services-image.ts";
 
 const [user, other] = [new DockerUser(), new DockerUser()];
 const { dir, docker, own } = user;
@@ -26,18 +26,12 @@ async function move(name: string, node: string): Promise<void> {
 }
 
 beforeAll(async () => {
-  user.program = join(CURRENT_CLIENTS, "docker");
-  mkdirSync(join(dir, "cli-plugins"));
-  symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(dir, "cli-plugins/docker-compose"));
+  user.useCompose();
   cpSync(new URL("../fixtures/compose", import.meta.url), join(dir, "shop"), { recursive: true });
-  await execa("skopeo", [
-    "copy",
-    await assembleServicesImage(),
-    `docker-archive:${dir}/services.tar:services`,
-  ]);
+
   nodes = await startWebCluster();
   await user.open(nodes[0]!);
-  await docker("load -i services.tar");
+  await loadServicesImage(user);
   await compose("up --wait");
 }, scaled(900_000));
 afterAll(async () => {
@@ -45,7 +39,8 @@ afterAll(async () => {
   await Promise.all(nodes.map((node) => node.remove()));
 });
 
-test("services reach those of their networks by name, and write to one volume", async () => {
+/** Services reach those of their networks by name, and write to one volume. */
+async function expectServicesConnected(): Promise<void> {
   await Promise.all([
     move("shop-app-1", "a"),
     move("shop-db-1", "b"),
@@ -74,9 +69,10 @@ test("services reach those of their networks by name, and write to one volume", 
   await compose("cp app:/pages/index.html copied");
   expect(readFileSync(join(dir, "copied"), "utf8")).toBe("setup\napp\nweb\n");
   expect(await compose("run --rm --no-deps -T app redis-cli -h cache get n")).toBe("1");
-});
+}
 
-test("git, a compiler and SQLite work in a host folder on another node", async () => {
+/** git, a compiler and SQLite work in a host folder on another node. */
+async function workInHostFolder(): Promise<void> {
   await move("shop-app-1", "c");
   const script = `cd /work; echo 'int main() { return puts("compiled") < 0; }' >a.c; tcc -w -o a a.c; ./a
 git init -q; git add .; git -c user.name=a -c user.email=a@example.test commit -qm first; git gc -q; git status -s
@@ -85,7 +81,7 @@ for writer in 1 2; do seq -f 'insert into t values (%g);' 20 | sqlite3 -cmd '.ti
 sqlite3 data 'pragma integrity_check; select count(*) from t'`;
   expect(await sh("app", script)).toBe("compiled\nwal\nok\n40");
   await execa("git", ["-C", join(dir, "shop/work"), "fsck", "--strict"]);
-});
+}
 
 /** A temporary table exists only for its connection. */
 const LOAD = `{ echo 'create temporary table t (n serial);'; yes 'insert into t default values returning n;'; } | psql -qAt -v ON_ERROR_STOP=1 >/tmp/inserted 2>&1`;
@@ -102,7 +98,8 @@ async function expectMoreRows(sandbox: string): Promise<void> {
   await waitFor("more rows", async () => (await count()) > before + 10, 120_000);
 }
 
-test("a connection under load survives the database's move, and its daemon's restart", async () => {
+/** A connection under load survives the database's move, and its daemon's restart. */
+async function moveDatabaseUnderLoad(): Promise<void> {
   await own("network create load");
   await own("network connect load shop-db-1 --alias db");
   await own("run -d --name writer --node a --cpus 1 -m 160m --network load shop-app sh -c", LOAD);
@@ -112,9 +109,10 @@ test("a connection under load survives the database's move, and its daemon's res
   await nodes[2]!.kill();
   await nodes[2]!.start();
   await expectMoreRows("writer");
-});
+}
 
-test("the connection to the database continues in every fork", async () => {
+/** The connection to the database continues in every fork. */
+async function forkUnderLoad(): Promise<void> {
   await own("network disconnect shop_back shop-db-1");
   const names = (await own("network fork load --count 2")).trim().split("\n");
   expect(names).toHaveLength(2);
@@ -127,9 +125,10 @@ test("the connection to the database continues in every fork", async () => {
   }
   await expectMoreRows("writer");
   await own("rm -f writer");
-});
+}
 
-test("another project has the same names and addresses, on one node, and sees only its own", async () => {
+/** Another project has the same names and addresses, on one node, and sees only its own. */
+async function expectOtherProjectApart(): Promise<void> {
   await other.open(nodes[0]!, "zeta");
   await other.docker("network create load");
   await other.docker(`run -d --network load --name db ${BOX} httpd -f -h /data`);
@@ -143,10 +142,21 @@ test("another project has the same names and addresses, on one node, and sees on
     /^from the image\n.*refused/,
   );
   await other.expectFailure(`run --network shop_back ${BOX}`, 125, "not found");
-});
+}
 
-test("down leaves nothing", async () => {
-  await compose("down -v -t 1");
-  await own("network rm load");
-  for (const list of ["ps -aq", "volume ls -q", "network ls -q"]) expect(await own(list)).toBe("");
-});
+test(
+  "services work across nodes, through moves and forks, and down leaves nothing",
+  { timeout: scaled(900_000) },
+  async () => {
+    await expectServicesConnected();
+    await workInHostFolder();
+    await moveDatabaseUnderLoad();
+    await forkUnderLoad();
+    await expectOtherProjectApart();
+
+    await compose("down -v -t 1");
+    await own("network rm load");
+    for (const list of ["ps -aq", "volume ls -q", "network ls -q"])
+      expect(await own(list)).toBe("");
+  },
+);

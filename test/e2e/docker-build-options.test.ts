@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { BUILDX } from "../../scripts/lib/tools.mjs";
 import { CURRENT_CLIENTS } from "../support/docker.ts";
 import { usePolicyNode } from "./setup/docker-policy.ts";
@@ -160,6 +160,7 @@ test("-o writes the files, without devices or setuid bits, and through no link",
 });
 
 test("no option widens the rules of docker-api, and --network none also closes the proxy", async () => {
+  onTestFinished(() => restartApi());
   writeDockerfile(`RUN ${request("NONE", "/plain")}`, toStep("OPEN", "/secret"));
   await restartApi("--secret", "OPEN", "--allow-out", "allowed.test");
   await docker("buildx build --network host --add-host allowed.test:host-gateway app");

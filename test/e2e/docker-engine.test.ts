@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { execa } from "execa";
-import { expect, onTestFinished, test } from "vitest";
+import { afterEach, expect, onTestFinished, test } from "vitest";
 import { computeDigest } from "../../src/formats/oci/digest.ts";
 import { TestDaemon, waitFor } from "../support/daemon.ts";
 import { BOX, DockerUser } from "../support/docker.ts";
@@ -17,24 +17,24 @@ const IDENTITY = "image inspect -f {{.Id}},{{.RootFS.Type}},{{.RootFS.Layers}}";
 const digestOf = (name: string) => computeDigest(readFileSync(join(dir, name)));
 
 useDockerNode(user);
+afterEach(user.removeAll);
 
-test("a loaded image has dockerd's id, and its original replaces a saved copy", async () => {
-  const identity = `${digestOf("image.json")},layers,[${digestOf("layer.tar")}]`;
-  expect(await docker(`${IDENTITY} ${BOX}`)).toBe(identity);
+test("a loaded image has dockerd's id, and a built image keeps its id unless it is edited", async () => {
+  const original = `${digestOf("image.json")},layers,[${digestOf("layer.tar")}]`;
+  expect(await docker(`${IDENTITY} ${BOX}`)).toBe(original);
   await docker(`save -o saved.tar ${BOX}`);
   expect(await docker("rmi", digestOf("image.json").slice(7, 19))).toContain(
     digestOf("image.json"),
   );
   await docker("load -i saved.tar");
-  expect(await docker(`${IDENTITY} ${BOX}`)).toBe(identity);
+  expect(await docker(`${IDENTITY} ${BOX}`)).toBe(original);
   await docker(`tag ${BOX} second`);
   await docker("load -i box.tar");
   const { items } = await user.call("GET", "/images");
   expect(items).toMatchObject([{ names: ["docker.io/library/second:latest", BOX] }]);
   expect(items).not.toHaveProperty("0.identity.unverified");
-});
 
-test("a built image keeps its id here and in another cluster, unless it was edited", async () => {
+  // A built image keeps its id here and in another cluster, unless it was edited.
   const { stdout: id } = await attempt("build -q -t made -", [], `FROM ${BOX}\nLABEL word=old`);
   const identity = await docker(`${IDENTITY} made`);
   expect(identity).toMatch(new RegExp(`^${id},layers,\\[sha256:\\w{64}]$`));
@@ -85,8 +85,6 @@ test("ps filters by age and ports, and system df counts what is in use", async (
     /Images +\d +1 +[1-9].*\nContainers +2 +1 +[1-9].*\nLocal Volumes +1 +1 +[1-9]/,
   );
   expect(await docker("system df -v")).toMatch(/^kept +1 /m);
-  await docker("rm -f old young");
-  await docker("volume rm kept");
 });
 
 test("testcontainers runs with its defaults, and what a killed test leaves is removed", async () => {
@@ -149,5 +147,4 @@ test.each([
   expect(await docker("ps -aq -f label=c")).toBe("");
   expect(await docker("network ls -q -f label=c")).toBe("");
   expect(await docker("volume ls -q -f label=c")).toBe("foreign\nplain");
-  await docker("volume rm foreign plain");
 });

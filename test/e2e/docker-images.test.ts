@@ -111,7 +111,7 @@ test("a commit has the root disk of a running or stopped container, without its 
   await docker("rm -fv db");
 });
 
-test("a container of a variant belongs to the image", async () => {
+test("a container of a variant belongs to the image, which keeps its names while that node is down", async () => {
   await docker("run -d --name site web:1");
   expect(await arm.get("/v1/sandboxes/site")).toMatchObject({ variant_of: webId });
   const imageId = await docker("image inspect -f {{.Id}} web:1");
@@ -125,6 +125,20 @@ test("a container of a variant belongs to the image", async () => {
   expect(await docker("image inspect -f {{.Architecture}}", committed)).toBe("amd64");
   await docker("image prune -af");
   expect(await docker("images -q --no-trunc")).toBe(`${imageId}\n${imageId}`);
+
+  // An image keeps its names while the node of its container is down.
+  await x86.kill();
+  await waitFor("x86 to be down", async () => !(await arm.get("/v1/nodes/x86"))["healthy"]);
+  expect(await docker("image prune -af")).not.toMatch(/untagged|deleted/i);
+  const { body } = await arm.request("DELETE", `/v1/images?name=${webId}&all_names=true`);
+  expect(body["code"]).toBe("template_in_use");
+  expect(await arm.items("/v1/images")).toMatchObject([{ names: { length: 2 } }]);
+
+  await x86.start();
+  await waitFor("x86 to be back", async () => (await arm.get("/v1/nodes/x86"))["healthy"] === true);
+  await docker("rm -f site");
+  // The prunes have taken this image.
+  await docker("load -i box.tar");
 });
 
 test("run takes the name of a snapshot", async () => {
@@ -136,13 +150,4 @@ test("run takes the name of a snapshot", async () => {
   expect(await arm.get(`/v1/sandboxes/${copy}`)).toMatchObject({ snapshot_id });
   await own(`rm -f ${id} ${copy}`);
   await own("snapshot delete saved");
-});
-
-test("an image keeps its names while the node of its container is down", async () => {
-  await x86.kill();
-  await waitFor("x86 to be down", async () => !(await arm.get("/v1/nodes/x86"))["healthy"]);
-  expect(await docker("image prune -af")).not.toMatch(/untagged|deleted/i);
-  const { body } = await arm.request("DELETE", `/v1/images?name=${webId}&all_names=true`);
-  expect(body["code"]).toBe("template_in_use");
-  expect(await arm.items("/v1/images")).toMatchObject([{ names: { length: 2 } }]);
 });

@@ -1,12 +1,12 @@
 /** Large logs of containers, with docker's client and real guests. */
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import { BOX, DockerUser } from "../support/docker.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import { cli } from "../support/web-cluster.ts";
 import { daemon, useDockerNode } from "./setup/docker-node.ts";
 import { exchange } from "./setup/port-node.ts";
+import { addTemporaryMember } from "./setup/temporary-member.ts";
 
 const user = new DockerUser();
 const { docker, expectFailure, own } = user;
@@ -158,10 +158,7 @@ test("a large log counts for the quota, and is whole after a pause, a move and a
   await docker("pause loud");
   expect(toRanges(await docker("logs --tail 5000 loud"))).toBe("3001-8000");
   const since = new Date().toISOString();
-  const other = await guestDaemon(["--node-id", "b", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  onTestFinished(() => other.remove());
-  await other.start();
-  await cli(other, "cluster join", (await cli(daemon, "cluster token")).trim());
+  await addTemporaryMember(daemon);
   // The new node takes sandboxes once it is a healthy member.
   await expect
     .poll(() => cli(daemon, "sandbox move acme/loud b"), { timeout: scaled(40_000), interval: 500 })

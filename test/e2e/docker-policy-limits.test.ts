@@ -31,6 +31,7 @@ async function expectRefusal(line: string, text: string): Promise<void> {
 }
 
 test("buildx and compose get no stored secret, not even with their own --secret", async () => {
+  await restartApi();
   mkdirSync(join(dir, "cli-plugins"));
   symlinkSync(join(BUILDX.dir, "bin/docker-buildx"), join(dir, "cli-plugins/docker-buildx"));
   writeDockerfile(toStep("OPEN", "/buildx"));
@@ -148,6 +149,7 @@ test("neither networks nor binds open a container's way out", async () => {
   await user.startApi(...ELSEWHERE, "--data-dir", getDataDir());
   for (const folder of [join(getDataDir(), "secret-keys"), dirname(getDataDir())])
     await expectRefusal(`create -v ${folder}:/host ${BOX}`, "lift this server's restrictions");
+  writeDockerfile();
   await docker(`run --rm -v ${dir}/app:/app ${BOX} cat /app/Dockerfile`);
 });
 

@@ -20,7 +20,15 @@ const mount = (subpath: string, target: string) =>
   `--mount src=all,dst=${target},volume-subpath=${subpath}`;
 
 useDockerNode(user);
-beforeAll(() => docker(`run -d --name owner -v all:/all ${BOX}`));
+const startOwner = () => docker(`run -d --name owner -v all:/all ${BOX}`);
+beforeAll(async () => {
+  await startOwner();
+  await docker(
+    "exec owner sh -c",
+    `cd /all; busybox mkdir -p ann/v1 bob; echo ann >ann/v1/whose; echo bob >bob/whose
+busybox ln -s v1 ann/current; busybox ln -s ../bob ann/logs`,
+  );
+});
 
 test("a subpath cannot lead out of its volume", async () => {
   await docker("exec owner busybox ln -s /bin /all/out");
@@ -30,11 +38,6 @@ test("a subpath cannot lead out of its volume", async () => {
 });
 
 test("a link in a subpath stays inside its own folder", async () => {
-  await docker(
-    "exec owner sh -c",
-    `cd /all; busybox mkdir -p ann/v1 bob; echo ann >ann/v1/whose; echo bob >bob/whose
-busybox ln -s v1 ann/current; busybox ln -s ../bob ann/logs`,
-  );
   expect(await docker(`run --rm ${mount("ann/current", "/d")} ${BOX} cat /d/whose`)).toBe("ann");
   await expectFailure(`run --rm ${mount("ann/logs", "/d")} ${BOX}`, 125, "its own folder");
 });
@@ -164,4 +167,6 @@ test("a subpath must exist only at the start, is filled, and outlasts a pause an
   await docker("restart -t 0 part");
   expect(await docker("exec part cat /data/new")).toBe("noted");
   expect(await docker(`run --rm --volumes-from part ${BOX} cat /data/new`)).toBe("noted");
+  await docker("rm -f part");
+  await startOwner();
 });

@@ -1,17 +1,17 @@
 /** The names and addresses of containers on two nodes, in a namespace with mock servers. */
-import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
-import { execa } from "execa";
-import { afterAll, beforeAll, expect, test } from "vitest";
-import { assembleServicesImage } from "../../scripts/lib/services-image.mjs";
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { buildExecutable } from "../support/build.ts";
 import { startCli } from "../support/cli-process.ts";
 import { type TestDaemon, waitFor } from "../support/daemon.ts";
-import { BOX, CURRENT_CLIENTS, DockerUser, writeArchive } from "../support/docker.ts";
-import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { BOX, DockerUser, writeArchive } from "../support/docker.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
 import { openSmallInternet } from "../support/small-internet.ts";
 import { scaled } from "../support/time-scale.ts";
+import { loadServicesImage } from "./setup/services-image.ts";
+import { addTemporaryMember } from "./setup/temporary-member.ts";
 
 const [FIRST, SECOND, CLIENT] = ["10.77.0.2", "10.77.0.3", "10.77.0.4"];
 const NGINX = `daemon off; events {} http { resolver 127.0.0.11 valid=1s;
@@ -28,7 +28,6 @@ const user = new DockerUser();
 const { own, docker, dir } = user;
 let internet: Awaited<ReturnType<typeof openSmallInternet>>;
 let a: TestDaemon;
-let b: TestDaemon | undefined;
 
 const sh = (name: string, script: string) => docker(`exec ${name} sh -c`, script);
 /** Returns the addresses in the order of the answer. */
@@ -44,9 +43,7 @@ const serves = (name: string, url: string, text: string) =>
   );
 
 beforeAll(async () => {
-  user.program = join(CURRENT_CLIENTS, "docker");
-  mkdirSync(join(dir, "cli-plugins"));
-  symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(dir, "cli-plugins/docker-compose"));
+  user.useCompose();
   internet = await openSmallInternet({
     80: createServer((_request, response) => response.end("mock")),
   });
@@ -58,6 +55,7 @@ beforeAll(async () => {
     });
   await Promise.all([user.startApi(), writeArchive(dir)]);
   await docker("load -i box.tar");
+  await loadServicesImage(user);
   await docker("network create --subnet 10.77.0.0/24 shop");
   for (const name of ["first", "second"])
     await docker(
@@ -65,10 +63,13 @@ beforeAll(async () => {
       `echo ${name} >/data/index.html; exec httpd -f -h /data`,
     );
   await docker(`run -d --name client --network shop --link first:database ${BOX} sleep 9999`);
-}, scaled(300_000));
+}, scaled(900_000));
+beforeEach(() => {
+  internet.queries.length = 0;
+});
 afterAll(async () => {
   await user.close();
-  await b?.remove();
+
   await a.remove();
   internet.close();
 });
@@ -89,9 +90,6 @@ test("busybox finds a container by each form of its name, and replicas in turn",
 test(
   "nginx and glibc use the name server, also by TCP",
   async () => {
-    const archive = `docker-archive:${dir}/services.tar:services`;
-    await execa("skopeo", ["copy", await assembleServicesImage(), archive]);
-    await docker("load -i services.tar");
     await docker(
       "run -d --name proxy --network shop --network-alias sandbox services sh -c",
       `echo '${NGINX}' >/etc/nginx/nginx.conf; exec nginx`,
@@ -178,7 +176,7 @@ test("a network's options decide about addresses, and interfaces follow the netw
     await fetch(`http://${await docker("port roomy 80").then((all) => all.split("\n")[0])}`)
   ).text();
   expect((await user.attempt("logs roomy")).stderr).toContain("10.0.3.0");
-  await docker("network connect shop client");
+  await docker("network connect --link first:database shop client");
   await docker("network disconnect wide client");
   expect(await listAddresses("client")).toBe(`eth0 ${CLIENT}/24`);
   await docker("rm -f roomy");
@@ -239,7 +237,7 @@ test("names and the way out survive a pause, a daemon's restart and a fork", asy
   const script = "wget -qO- first.shop; wget -qO- by-id; wget -qO- example.test";
   await docker("network disconnect shop client");
   await docker(
-    `network connect --link ${await docker("inspect -f {{.Id}} second")}:by-id shop client`,
+    `network connect --link first:database --link ${await docker("inspect -f {{.Id}} second")}:by-id shop client`,
   );
   await docker("pause client");
   await a.kill();
@@ -263,17 +261,22 @@ test("a member's fork, which is in no network, finds its own name", async () => 
 test(
   "a replica on another node counts while it runs, and while its node responds",
   async () => {
-    const isAlone = async () => (await lookUp("web")).join() === FIRST;
-    b = await startMember(a, "b", { namespace: internet.namespace });
-    await own("sandbox move second b");
-    await serves("second", "first", "first");
-    await docker("stop -t 0 second");
+    for (const name of ["near", "far"])
+      await docker(`run -d --name ${name} --network shop --network-alias pool ${BOX}`);
+    const [near, far] = [await lookUp("near"), await lookUp("far")];
+    expect([...near, ...far].join()).toMatch(/^10\.77\.0\.\d+,10\.77\.0\.\d+$/);
+    const isAlone = async () => (await lookUp("pool")).join() === near.join();
+    const b = await addTemporaryMember(a, { namespace: internet.namespace });
+    await own("sandbox move far b");
+    await serves("far", "first", "first");
+    await docker("stop -t 0 far");
     await waitFor("the stopped replica to go", isAlone);
-    await docker("start second");
-    expect((await lookUp("web")).sort()).toEqual([FIRST, SECOND]);
+    await docker("start far");
+    expect((await lookUp("pool")).sort()).toEqual([...near, ...far].sort());
     await b.kill();
     await waitFor("the unreachable replica to go", isAlone, 90_000);
-    expect(await lookUp("second")).toEqual([SECOND]);
+    expect(await lookUp("far")).toEqual(far);
+    await docker("rm -f near");
   },
   scaled(300_000),
 );

@@ -1,12 +1,11 @@
 /** PostgreSQL and Redis must not take the clients of a published port for local clients. */
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { execa } from "execa";
 import { expect, onTestFinished, test } from "vitest";
-import { assembleServicesImage } from "../../scripts/lib/services-image.mjs";
 import { DockerUser } from "../support/docker.ts";
 import { scaled } from "../support/time-scale.ts";
 import { LOOPBACKS, WAIT, exchange, usePortNode } from "./setup/port-node.ts";
+import { loadServicesImage } from "./setup/services-image.ts";
 
 const user = new DockerUser();
 const { findPort } = usePortNode(user);
@@ -29,31 +28,27 @@ function logIn(port: number, password: string, host?: string): Promise<string> {
 
 test(
   "a published PostgreSQL asks for the password, and Redis protects itself",
+  { timeout: scaled(900_000) },
   async () => {
-    const archive = `docker-archive:${user.dir}/services.tar:services`;
-    await execa("skopeo", ["copy", await assembleServicesImage(), archive]);
-    await docker("load -i services.tar");
+    await loadServicesImage(user);
     await docker("run -d --name db -u postgres -m 512m -p 5432 -p 6379 services sh -ec", SCRIPT);
     const [port, cache] = [await findPort("db", "5432"), await findPort("db", "6379")];
     await expect.poll(() => logIn(port, "right"), START).toContain("server_version");
     for (const host of LOOPBACKS) expect(await logIn(port, "wrong", host)).toContain(REFUSED);
     await expect.poll(() => exchange(cache, ""), WAIT).toContain("protected mode");
+
+    // A client of port-forward stays local.
+    const forward = await user.start("port-forward db :5432");
+    onTestFinished(() => void forward.child.kill());
+    const [line] = (await once(forward.child.stdout, "data")) as [Buffer];
+    const local = Number(/:(\d+) to/.exec(String(line))![1]);
+    expect(await logIn(local, "wrong")).toContain("server_version");
+
+    // The PostgreSQL of run -p asks for the password.
+    await docker("rm -f db");
+    const { ports } = JSON.parse(
+      await own("run -d --json -u postgres -m 512m -p 5432 services sh -ec", SCRIPT),
+    );
+    await expect.poll(() => logIn(ports[5432].port, "wrong"), START).toContain(REFUSED);
   },
-  scaled(600_000),
 );
-
-test("a client of port-forward stays local", async () => {
-  const forward = await user.start("port-forward db :5432");
-  onTestFinished(() => void forward.child.kill());
-  const [line] = (await once(forward.child.stdout, "data")) as [Buffer];
-  const local = Number(/:(\d+) to/.exec(String(line))![1]);
-  expect(await logIn(local, "wrong")).toContain("server_version");
-});
-
-test("the PostgreSQL of run -p asks for the password", async () => {
-  await docker("rm -f db");
-  const { ports } = JSON.parse(
-    await own("run -d --json -u postgres -m 512m -p 5432 services sh -ec", SCRIPT),
-  );
-  await expect.poll(() => logIn(ports[5432].port, "wrong"), START).toContain(REFUSED);
-});

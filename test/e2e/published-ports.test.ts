@@ -47,17 +47,15 @@ const askSource = async (port: number) => String(await openClient(port)("who")).
 const askTcpSource = async (port: number, host?: string) =>
   /([\d.]+)\]?$/.exec(await exchange(port, "GET /cgi-bin/who HTTP/1.0\r\n\r\n", host))?.[1];
 
-test("-P publishes what the image exposes, and clients come from outside", async () => {
+test("-P publishes TCP and UDP ports for many clients, through a pause and a restart", async () => {
   await docker("run -d --name site -P servers");
   const [tcp, udp] = [await findPort("site", "80"), await findPort("site", "7/udp")];
   await expect.poll(() => askSource(udp), WAIT).toBe("10.0.2.1");
   for (const host of LOOPBACKS) expect(await askTcpSource(tcp, host)).toBe("10.0.2.1");
-});
 
-test("datagrams keep their boundaries, and each client gets its own responses", async () => {
-  const port = await findPort("site", "7/udp");
-  expect(await docker("ps --format {{.Ports}}")).toContain(`127.0.0.1:${port}->7/udp`);
-  const clients = [...LOOPBACKS, ...LOOPBACKS].map((host) => openClient(port, host));
+  // Datagrams keep their boundaries, and each client gets its own responses.
+  expect(await docker("ps --format {{.Ports}}")).toContain(`127.0.0.1:${udp}->7/udp`);
+  const clients = [...LOOPBACKS, ...LOOPBACKS].map((host) => openClient(udp, host));
   const listSources = () => Promise.all(clients.map(async (ask) => String(await ask("who"))));
   const sources = await listSources();
   expect(new Set(sources).size).toBe(clients.length);
@@ -69,24 +67,20 @@ test("datagrams keep their boundaries, and each client gets its own responses", 
   const largest = randomBytes(65_507);
   expect(largest.equals(await clients[0]!(largest))).toBe(true);
   expect(await listSources()).toEqual(sources);
-});
 
-test("many clients take a bounded number of sockets, and an active client keeps its own", async () => {
-  const port = await findPort("site", "7/udp");
-  const steady = openClient(port);
+  // Many clients take a bounded number of sockets, and an active client keeps its own.
+  const steady = openClient(udp);
   const source = await steady("who");
   for (let round = 0; round < 24; round++) {
-    await Promise.all(Array.from({ length: 50 }, () => openClient(port)("hello")));
+    await Promise.all(Array.from({ length: 50 }, () => openClient(udp)("hello")));
     expect(await steady("who")).toEqual(source);
   }
   const sockets = Number(await docker("exec site busybox grep -c 0102000A: /proc/net/udp"));
   expect(sockets).toBeGreaterThanOrEqual(1_024);
-  // The limit is one of each address, and ::1 may still have the previous test's two clients.
+  // The limit is one of each address, and ::1 may still have two of the earlier clients.
   expect(sockets).toBeLessThanOrEqual(1_026);
-});
 
-test("ports work again after a pause, and after a restart of docker-api", async () => {
-  const [tcp, udp] = [await findPort("site", "80"), await findPort("site", "7/udp")];
+  // Ports work again after a pause, and after a restart of docker-api.
   await docker("pause site");
   await docker("unpause site");
   await expect.poll(() => askSource(udp), WAIT).toBe("10.0.2.1");
@@ -146,7 +140,7 @@ test("a range of host ports gives a port that is free at the start", async () =>
   await expectFailure(`run -p 80/sctp ${BOX}`, 125, "80/sctp is not supported");
 });
 
-test("an image that exposes large ranges runs, and keeps them in a commit", async () => {
+test("an image that exposes large ranges runs, but cannot publish them all", async () => {
   const text = `FROM ${BOX}\nEXPOSE 80 10000-20000/udp 30000-40000`;
   expect(await user.attempt("build -t wide -", [], text)).toMatchObject({ exitCode: 0 });
   const listExposed = async (name: string) =>
@@ -160,9 +154,8 @@ test("an image that exposes large ranges runs, and keeps them in a commit", asyn
   await docker("commit ranges committed");
   expect(await listExposed("committed")).toEqual(exposed);
   await docker("rm -f ranges");
-});
 
-test("too many published ports are refused with their number, and nothing stays", async () => {
+  // Too many published ports are refused with their number, and nothing stays.
   const mounts = `-v unused:/data -v ${join(user.dir, "unused")}:/bind`;
   await expectFailure(`create ${mounts} -P wide`, 1, "20003 published");
   await expectFailure(

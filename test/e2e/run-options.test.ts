@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import { screenLines, startCli } from "../support/cli-process.ts";
 import { waitFor } from "../support/daemon.ts";
@@ -94,10 +94,12 @@ test("-p forwards a chosen port, and refuses one that is in use", async () => {
 });
 
 describe("an image", () => {
-  const image = `oci:${dir}/image:v1`;
+  let image: string;
   const small = "--cpus 1 -m 128m --writable-layer-size 64m";
 
-  beforeAll(async () => {
+  // Each test has another image, so that no test finds the templates of an earlier test.
+  beforeEach(async ({ task }) => {
+    image = `oci:${dir}/${task.id}:v1`;
     const link = (name: string) => ({
       path: `bin/${name}`,
       type: "symlink" as const,
@@ -116,33 +118,35 @@ describe("an image", () => {
     const config = {
       Entrypoint: ["env", "FROM=entrypoint"],
       Cmd: ["sh"],
+      Labels: { test: task.id },
       ExposedPorts: { "80/tcp": {}, "443/tcp": {} },
     };
-    await assembleOciLayout(join(dir, "image"), { layers: [{ entries }], tag: "v1", config });
+    await assembleOciLayout(join(dir, task.id), { layers: [{ entries }], tag: "v1", config });
   });
 
-  test("becomes a shell on a terminal, behind one line of progress", async () => {
-    const run = start(`run --rm -it ${small} ${image}`, [], { terminal: true });
-    await run.shows("# ");
-    run.child.stdin.write("echo $FROM $(busybox stty size); exit 5\n");
-    const { code, stdout } = await run.ended;
+  test("becomes a shell behind one line of progress, and later runs reuse its template", async () => {
+    const listExpiries = async () =>
+      (await daemon.items("/v1/templates"))
+        .filter(({ purpose }) => purpose === "image")
+        .map((template) => template["expire_after_s"]);
+    const earlier = await listExpiries();
+    const shell = start(`run --rm -it ${small} ${image}`, [], { terminal: true });
+    await shell.shows("# ");
+    shell.child.stdin.write("echo $FROM $(busybox stty size); exit 5\n");
+    const { code, stdout: screen } = await shell.ended;
     expect(code).toBe(5);
-    expect(stdout).toContain("█");
-    const lines = screenLines(stdout);
+    expect(screen).toContain("█");
+    const lines = screenLines(screen);
     expect(lines[0]).toMatch(/^converting oci:/);
     expect(lines.join("\n")).not.toContain("█");
     expect(lines.at(-1)).toBe("entrypoint 30 120");
-  });
 
-  test("reuses its template, keeps a volume, and runs its command again after a stop", async () => {
+    // The sandbox keeps a volume, and runs its command again after a stop.
     const script =
       "echo $FROM >> /data/runs; trap 'exit 4' TERM; echo up; while :; do sleep 0.1; done";
     const run = await cli(`run -d --name job -v runs:/data ${small} ${image} sh -c`, script);
     expect(run).toMatchObject({ code: 0, stderr: "" });
-    const templates = (await daemon.items("/v1/templates")).filter(
-      ({ purpose }) => purpose === "image",
-    );
-    expect(templates.map((template) => template["expire_after_s"])).toEqual([undefined]);
+    expect(await listExpiries()).toEqual([...earlier, undefined]);
     const hasStarted = (times: number) => async () =>
       (await stdout("logs job")).match(/^up$/gm)?.length === times;
     await waitFor("the command", hasStarted(1));
@@ -190,6 +194,7 @@ describe("an image", () => {
   });
 
   test("runs under a project's quota, in the size that the limits allow now", async () => {
+    onTestFinished(async () => void (await cli("token reset")));
     await cli(`project create acme --max-memory 256m --max-cpus 1 --allow-image-path ${dir}`);
     const run = async (role: string, flags: string) => {
       const file = join(dir, `${role}.token`);

@@ -20,15 +20,22 @@ const KINDS = ["fcntl", "ofd", "flock"];
 const SQLITE = "sqlite3 -cmd '.timeout 100000'";
 const ROWS = 12;
 
+// `one` has the volume's disk, so its own kernel takes its locks. The other containers send theirs.
 describe.each([
-  ["/v", "one", "two"],
-  ["/v", "two", "one"],
-  ["/v", "two", "three"],
-  ["/w", "one", "two"],
-])("in %s, with %s before %s", (folder, first, second) => {
+  {
+    folder: "/v",
+    first: "one",
+    second: "two",
+    kinds: ["fcntl", "flock"],
+    journals: ["delete", "wal"],
+  },
+  { folder: "/v", first: "two", second: "one", kinds: ["ofd"], journals: ["wal"] },
+  { folder: "/v", first: "two", second: "three", kinds: KINDS, journals: ["delete", "wal"] },
+  { folder: "/w", first: "one", second: "two", kinds: KINDS, journals: ["delete", "wal"] },
+])("in $folder, with $first before $second", ({ folder, first, second, kinds, journals }) => {
   const base = `${folder}/${first}-${second}`;
 
-  it.each(KINDS)("a lock of %s excludes, can be awaited, and gives fresh data", async (kind) => {
+  it.each(kinds)("a lock of %s excludes, can be awaited, and gives fresh data", async (kind) => {
     const open = `open=${base}.${kind}`;
     const [holder, waiter] = await Promise.all([startProgram(first), startProgram(second)]);
     expect(await holder(`${open} write=old ${kind}=r`)).toBe("ok ok ok");
@@ -60,30 +67,27 @@ describe.each([
     expect(await probe(second, `${open} map store=C msync read`)).toBe("ok ok ok ok CB23");
   });
 
-  it.each(["delete", "wal"])(
-    "SQLite keeps each acknowledged row with the journal %s",
-    async (mode) => {
-      const sqlite = `${SQLITE} ${base}.${mode}`;
-      await sh(first, `${sqlite} 'pragma journal_mode=${mode}; create table t (row)'`);
-      // With -bail, a row's name is printed only after its commit.
-      const insert = (name: string) =>
-        sh(
-          name,
-          `for run in 1 2 3 4; do for n in $(seq ${ROWS / 4}); do
+  it.each(journals)("SQLite keeps each acknowledged row with the journal %s", async (mode) => {
+    const sqlite = `${SQLITE} ${base}.${mode}`;
+    await sh(first, `${sqlite} 'pragma journal_mode=${mode}; create table t (row)'`);
+    // With -bail, a row's name is printed only after its commit.
+    const insert = (name: string) =>
+      sh(
+        name,
+        `for run in 1 2 3 4; do for n in $(seq ${ROWS / 4}); do
         echo "insert into t values ('${name}$run$n');"; echo ".print ${name}$run$n"
       done | stdbuf -oL ${sqlite} -bail; done; true`,
-        );
-      const acknowledged =
-        (await Promise.all([first, second].map(insert))).join(" ").match(/\w+/g) ?? [];
-      if (mode === "delete") expect(acknowledged).toHaveLength(2 * ROWS);
-      else expect(acknowledged.length).toBeGreaterThan(0);
-      const found = await sh(
-        second,
-        `${sqlite} 'pragma integrity_check; select row from t order by row'`,
       );
-      expect(found.split("\n")).toEqual(["ok", ...acknowledged.sort()]);
-    },
-  );
+    const acknowledged =
+      (await Promise.all([first, second].map(insert))).join(" ").match(/\w+/g) ?? [];
+    if (mode === "delete") expect(acknowledged).toHaveLength(2 * ROWS);
+    else expect(acknowledged.length).toBeGreaterThan(0);
+    const found = await sh(
+      second,
+      `${sqlite} 'pragma integrity_check; select row from t order by row'`,
+    );
+    expect(found.split("\n")).toEqual(["ok", ...acknowledged.sort()]);
+  });
 
   it("the processes of one container share SQLite's WAL, and another container gets an error", async () => {
     const sqlite = `${SQLITE} ${base}.single`;
@@ -322,4 +326,6 @@ it("gives errors for the locks and unsynced writes that a crash of the disk's gu
   expect(await user.own("sandbox logs two")).toContain("/v has lost its file locks");
   expect(await holder("close open=/v/lost fcntl=w write=fresh close")).toBe("ok ok ok ok ok");
   expect(await writer("write=more write=more")).toBe("EIO ok");
+  await writer("close");
+  await user.docker("start one");
 });

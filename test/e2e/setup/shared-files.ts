@@ -1,14 +1,13 @@
 /** Three containers with a volume at /v, whose disk `one` has, and a host folder at /w. */
 import { copyFileSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { execa } from "execa";
 import { afterAll, beforeAll } from "vitest";
-import { assembleServicesImage } from "../../../scripts/lib/services-image.mjs";
 import { type TestDaemon, waitFor } from "../../support/daemon.ts";
 import { DockerUser } from "../../support/docker.ts";
 import { guestDaemon } from "../../support/guest-daemon.ts";
 import { freePort } from "../../support/registry.ts";
 import { scaled } from "../../support/time-scale.ts";
+import { loadServicesImage } from "./services-image.ts";
 
 export let user: DockerUser;
 export let daemon: TestDaemon;
@@ -45,13 +44,12 @@ export function useSharedFiles(): void {
     user = new DockerUser();
     mkdirSync((hostFolder = join(user.dir, "shared")));
     copyFileSync(new URL("../../fixtures/file-probe.c", import.meta.url), `${hostFolder}/probe.c`);
-    const archive = `docker-archive:${user.dir}/services.tar:services`;
-    await execa("skopeo", ["copy", await assembleServicesImage(), archive]);
+
     // docker-api must find the daemon again after a restart.
     daemon = await guestDaemon(["--listen", `127.0.0.1:${await freePort()}`]);
     await daemon.start();
     await user.open(daemon);
-    await user.docker("load -i services.tar");
+    await loadServicesImage(user);
     for (const name of ["one", "two", "three"]) {
       const mounts = `-v data:/v -v ${hostFolder}:/w --tmpfs /v/outer/masked`;
       await user.docker(`run -d --name ${name} ${mounts} services sleep 9999`);
