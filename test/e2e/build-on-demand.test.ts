@@ -25,7 +25,7 @@ const SUM = "busybox md5sum < /large";
 let dir: string;
 let image: string;
 let a: TestDaemon;
-let b: TestDaemon | undefined;
+
 let sum: string;
 
 const sh = (command: string) => ({ type: "run", words: ["/bin/sh", "-c", command] });
@@ -91,25 +91,30 @@ async function measureAdded(work: () => Promise<unknown>): Promise<number> {
   return measurePacks(chunksDir(a)) - before;
 }
 
-beforeAll(async () => {
-  await guestAssets();
-  dir = mkdtempSync(join(tmpdir(), "tc-on-demand-builds-"));
-  ({ reference: image } = await assembleDemoImage(join(dir, "image")));
+/** Starts the node `a`, and builds the template `base`. */
+async function startNode(): Promise<void> {
   const flags = ["--node-id", "a", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
   a = await guestDaemon(flags, { env: { TEMPLATECENTER_ON_DEMAND_BUILDS: "on" } });
   await a.start();
   const large = `head -c ${BASE_BYTES} /dev/urandom > /large`;
   const context = join(dir, "context");
-  mkdirSync(context);
+  mkdirSync(context, { recursive: true });
   const lines = [`FROM ${image}`, `RUN ${large}; mkdir -p /node_modules/left; ${PACKAGE}`];
   writeFileSync(join(context, "Dockerfile"), lines.join("\n"));
   const sizes = "--cpu 1000 --memory 128 --writable-layer-size 64Mi";
   const options = `--name base --idle ${sizes} --on-demand --copies 1 --expire-after 7d`;
   expect(await a.cli(["build", context, ...options.split(" ")])).toMatchObject({ code: 0 });
   sum = await runIn(a, "base", SUM);
+}
+
+beforeAll(async () => {
+  await guestAssets();
+  dir = mkdtempSync(join(tmpdir(), "tc-on-demand-builds-"));
+  ({ reference: image } = await assembleDemoImage(join(dir, "image")));
+  await startNode();
 });
 afterAll(async () => {
-  await Promise.all([a.remove(), b?.remove()]);
+  await a.remove();
   rmSync(dir, { recursive: true, force: true });
 });
 
@@ -128,7 +133,7 @@ it("a pull of the build's image finds the artifact that the build has converted"
   expect(log.join("\n")).toContain(`artifact ${String(pulled["artifact_id"])} built`);
 });
 
-it("a build adds only its changes, to the packs and to the build cache", async () => {
+it("a build and a commit with memory add only their changes, to the packs and to the build cache", async () => {
   const archive = await makeTar([{ path: "note", type: "file", mode: 0o644, content: "copied\n" }]);
   const upload = hash("sha256", archive);
   const sent = await a.fetch(a.url, `/v1/uploads/${upload}`, { method: "PUT", body: archive });
@@ -158,6 +163,23 @@ it("a build adds only its changes, to the packs and to the build cache", async (
   expect(await hasFile(a, "child")).toBe(false);
   expect(await listPackages("child")).toEqual(["left"]);
   await verify("child");
+
+  // A commit with memory adds only its changes, among them the files of its volume.
+  const mounts = [
+    { name: "data", path: "/data", anonymous: true, create: { size_bytes: 32 * MIB } },
+  ];
+  const sandbox_id = await start(a, "child", { mounts });
+  const write = "echo on disk > /note; echo in memory > /dev/shm/note; echo in volume > /data/note";
+  await runShell(a, sandbox_id, write);
+  const request = { sandbox_id, display_name: "running" };
+  expect(await measureAdded(() => finish(a, "/v1/templates/commit", request))).toBeLessThan(MIB);
+  await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`);
+  expect(await hasFile(a, "running")).toBe(false);
+  await verify("running");
+  const read = ["-R", "cat /data/note", join(dir, "running.ext4")];
+  expect(String(execFileSync("debugfs", read, { stdio: "pipe" }))).toBe("in volume\n");
+  const script = `echo 3 > /proc/sys/vm/drop_caches; cat /note /dev/shm/note /data/note; ${SUM}`;
+  expect(await runIn(a, "running", script)).toBe(`on disk\nin memory\nin volume\n${sum}`);
 });
 
 it("an earlier step's result becomes a template, with its journal replayed", async () => {
@@ -169,7 +191,7 @@ it("an earlier step's result becomes a template, with its journal replayed", asy
   expect(await listPackages("shorter")).toEqual(["left", "more"]);
 });
 
-it("a build that is not on demand begins with a packed parent, with and without steps", async () => {
+it("a build that is not on demand begins with a packed parent, whose chunks its commit shares", async () => {
   const env = { type: "env", values: [["ADDED", "yes"]] };
   await build("whole", { template: "base", steps: [sh("echo own > /own")] }, { on_demand: false });
   await build("plain", { template: "base", steps: [env] }, { on_demand: false });
@@ -177,9 +199,8 @@ it("a build that is not on demand begins with a packed parent, with and without 
   expect([await hasFile(a, "whole"), await hasFile(a, "plain")]).toEqual([false, false]);
   expect(await runIn(a, "whole", `cat /own; ${SUM}`)).toBe(`own\n${sum}`);
   expect(await runIn(a, "plain", `echo $ADDED; ${SUM}`)).toBe(`yes\n${sum}`);
-});
 
-it("a commit of a booted template can be on demand, and shares the chunks that are packed", async () => {
+  // A commit of a booted template can be on demand, and shares the chunks that are packed.
   const sandbox_id = await start(a, "whole");
   await runShell(a, sandbox_id, "echo committed > /note");
   const flags = ["--name", "from-whole", "--no-memory", "--on-demand", "--copies", "1", "--wait"];
@@ -209,24 +230,6 @@ it("E2B's SDK builds on demand, by the node's configuration", async () => {
   });
   expect(added).toBeLessThan(MIB);
   expect(await a.get("/v1/templates/e2b")).toMatchObject({ on_demand: true });
-});
-
-it("a commit with memory adds only its changes, among them the files of its volume", async () => {
-  const mounts = [
-    { name: "data", path: "/data", anonymous: true, create: { size_bytes: 32 * MIB } },
-  ];
-  const sandbox_id = await start(a, "child", { mounts });
-  const write = "echo on disk > /note; echo in memory > /dev/shm/note; echo in volume > /data/note";
-  await runShell(a, sandbox_id, write);
-  const request = { sandbox_id, display_name: "running" };
-  expect(await measureAdded(() => finish(a, "/v1/templates/commit", request))).toBeLessThan(MIB);
-  await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`);
-  expect(await hasFile(a, "running")).toBe(false);
-  await verify("running");
-  const read = ["-R", "cat /data/note", join(dir, "running.ext4")];
-  expect(String(execFileSync("debugfs", read, { stdio: "pipe" }))).toBe("in volume\n");
-  const script = `echo 3 > /proc/sys/vm/drop_caches; cat /note /dev/shm/note /data/note; ${SUM}`;
-  expect(await runIn(a, "running", script)).toBe(`on disk\nin memory\nin volume\n${sum}`);
 });
 
 it("a build of two stages copies from the first, and adds only that", async () => {
@@ -276,16 +279,21 @@ it("gc gives back the space of a deleted parent that only the build cache keeps"
 });
 
 it("another node runs a result whose parent is gone, and holds all of its own commit", async () => {
-  const { template_id: kept } = await a.get("/v1/templates/child");
+  // This test deletes `base`, and stops its node.
+  onTestFinished(() => a.remove().then(startNode));
+  const steps = [sh("mkdir /app; echo copied > /app/made")];
+  await build("orphan", { template: "base", steps }, { on_demand: true, copies: 1 });
+  const { template_id: kept } = await a.get("/v1/templates/orphan");
   for (const { template_id } of await a.items("/v1/templates")) {
     if (template_id === kept) continue;
     expect(await a.cli(["tpl", "delete", String(template_id)])).toMatchObject({ code: 0 });
   }
-  const member = (b = await startMember(a, "b"));
+  const member = await startMember(a, "b");
+  onTestFinished(() => member.remove());
   await waitFor("the template at b", async () => {
-    return (await member.request("GET", "/v1/templates/child")).status === 200;
+    return (await member.request("GET", "/v1/templates/orphan")).status === 200;
   });
-  const sandbox_id = await start(member, "child");
+  const sandbox_id = await start(member, "orphan");
   await runShell(member, sandbox_id, "cat /app/made > /again");
   expect(measurePacks(chunksDir(member))).toBeLessThan(MIB);
   const request = { sandbox_id, display_name: "on-b", mode: "filesystem", copies: 1 };

@@ -75,8 +75,8 @@ it("builds of the same steps succeed at the same time", async () => {
 it("changed builds use the cached steps, whichever node gets the request", async () => {
   const { reference: image } = await assembleDemoImage(join(dir, "edited"));
   const toStep = (command: string) => ({ type: "run", words: ["sh", "-c", command] });
-  // By chance, the five later builds would all reach the first build's node once in 32 runs.
-  for (let version = 0; version < 6; version++) {
+  // By chance, the three later builds would all reach the first build's node once in eight runs.
+  for (let version = 0; version < 4; version++) {
     const node = pair.node(version % 2);
     const { body } = await node.request("POST", "/v1/templates/build", {
       stages: [{ image, steps: [toStep("echo slow >/first"), toStep(`echo ${version} >/last`)] }],

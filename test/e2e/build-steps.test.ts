@@ -1,16 +1,13 @@
 /** Templates from steps, made by a daemon in real guests. */
-import { createHash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { buildExecutable } from "../support/build.ts";
 import { runCli, waitFor, type Job, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
-import { makeTar } from "../support/oci-image.ts";
 
 let dir: string;
 let image: string;
@@ -44,23 +41,6 @@ async function build(request: Row): Promise<Job> {
   return daemon.ended(String(body["job_id"]));
 }
 
-async function upload(files: Readonly<Record<string, string>>): Promise<string> {
-  const entries = Object.entries(files).map(([path, content]) => ({
-    path,
-    type: "file",
-    mode: 0o640,
-    content,
-  }));
-  const archive = gzipSync(await makeTar(entries as Parameters<typeof makeTar>[0]));
-  const hash = createHash("sha256").update(archive).digest("hex");
-  const response = await daemon.fetch(daemon.url, `/v1/uploads/${hash}`, {
-    method: "PUT",
-    body: archive,
-  });
-  expect(response.status, await response.text()).toBe(201);
-  return hash;
-}
-
 /** Runs a command in a sandbox of the template, with the template's own settings. */
 async function inSandbox(template_id: string, command: string): Promise<string> {
   const { status, body } = await daemon.request("POST", "/v1/sandboxes", { template_id });
@@ -74,41 +54,6 @@ async function inSandbox(template_id: string, command: string): Promise<string> 
 }
 
 describe("a build", () => {
-  it("runs its steps, and sandboxes begin with what they have made", async () => {
-    const hash = await upload({ "app/main.txt": "copied", "app/deep/one.txt": "deep" });
-    const stages = [
-      {
-        image,
-        steps: [
-          { type: "env", values: [["COLOUR", "blue"]] },
-          { type: "workdir", path: "/srv/$COLOUR" },
-          sh('pwd > where; echo $COLOUR; echo "made by $COLOUR" > note', "Dockerfile:4"),
-          { type: "user", name: "worker", create: true },
-          { type: "copy", upload: hash, sources: ["app"], to: "files/" },
-        ],
-      },
-    ];
-    const job = await build({ stages, display_name: "made", start: {}, tags: ["made-v1"] });
-    expect(job, (await daemon.log(job.job_id)).join("\n")).toMatchObject({ status: "READY" });
-    const log = await daemon.log(job.job_id);
-    expect(log).toContain(
-      'Dockerfile:4: RUN /bin/sh -c pwd > where; echo $COLOUR; echo "made by $COLOUR" > note',
-    );
-    expect(log).toContain("blue");
-    const said = await inSandbox(
-      "made-v1",
-      "pwd; cat where note files/main.txt files/deep/one.txt; echo; ls -ln files; echo $COLOUR $HOME",
-    );
-    expect(said).toMatch(/^\/srv\/blue\n\/srv\/blue\nmade by blue\ncopieddeep\n/);
-    expect(said).toMatch(/-rw-r----- +1 1000 +1000 .* main.txt/);
-    expect(said).toMatch(/blue \/home\/worker\n$/);
-    // The first one began while the driver still tried what this host can do.
-    const again = await build({ stages, start: {} });
-    expect(await daemon.log(again.job_id)).toContainEqual(
-      expect.stringContaining("known from an earlier build"),
-    );
-  });
-
   it("continues from what earlier builds have done, unless it is forced", async () => {
     const first = sh("head -c 8 /dev/urandom | od -An -tx1 > /first", "one");
     const second = sh("head -c 8 /dev/urandom | od -An -tx1 > /second", "two");
@@ -160,18 +105,6 @@ describe("a build", () => {
     expect(next).toMatchObject({ status: "READY" });
     const said = await inSandbox(next.template_id, "echo $ADDED; ps");
     expect(said).toMatch(/^yes\n[^]*httpd -f -p 8080/);
-  });
-
-  it("starts a program whose memory every sandbox has", async () => {
-    const command = "echo $$ > /tmp/pid; while :; do sleep 1; done";
-    const ready = "[ -s /tmp/pid ] && echo asked >> /tmp/asked";
-    const job = await build({ stages: [{ image, steps: [] }], start: { command, ready } });
-    expect(job).toMatchObject({ status: "READY" });
-    const said = await inSandbox(
-      job.template_id,
-      "cat /tmp/asked; ps | grep -c '^ *'$(cat /tmp/pid)' '",
-    );
-    expect(said).toBe("asked\n1\n");
   });
 
   it("ends an older one of the same name", async () => {

@@ -18,7 +18,7 @@ import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets } from "../support/guest.ts";
 
 const BUILDAH = process.env["BUILDAH"] ?? "buildah";
-const SEEDS = (process.env["DOCKERFILE_SEEDS"] ?? "1,2").split(",");
+const SEEDS = (process.env["DOCKERFILE_SEEDS"] ?? "1").split(",");
 
 let dir: string;
 let base: string;

@@ -46,17 +46,22 @@ async function served(template_id: string, ...paths: string[]): Promise<string[]
   return pages;
 }
 
-it("a static program alone in an image serves", async () => {
-  const Dockerfile = `FROM scratch
-COPY httpd /
-COPY index.html /www/
+it("a static program from an earlier stage serves alone in its image", async () => {
+  const Dockerfile = `FROM --platform=$BUILDPLATFORM ${base} AS build
+ARG TARGETOS TARGETARCH
+WORKDIR /src
+RUN --mount=type=bind,target=. mkdir /out && cp /bin/busybox /out/httpd && cp index.html /out/
+FROM build AS test
+RUN false
+FROM scratch
+COPY --from=build /out/httpd /
+COPY --from=build --exclude=httpd /out /www
 EXPOSE 8080
-ENTRYPOINT ["/httpd", "-f", "-p", "8080", "-h", "/www"]
+HEALTHCHECK CMD ["wget", "-q", "http://localhost:8080/index.html"]
+ENTRYPOINT ["/httpd", "-f", "-p", "8080"]
+CMD ["-h", "/www"]
 `;
-  const files = { Dockerfile, "index.html": "hello static\n" };
-  writeFiles(join(dir, "static"), files);
-  copyFileSync("/bin/busybox", join(dir, "static/httpd"));
-  await build("static", files, "--expose", "8080");
+  await build("static", { Dockerfile, "index.html": "hello static\n" }, "--expose", "8080");
   expect(await served("static", "/index.html")).toEqual(["hello static\n"]);
 });
 
@@ -90,22 +95,26 @@ CMD echo "$GREETING, $NAME" > /www/said && exec httpd -f -p $PORT -h /www
   expect(pages).toEqual(["hello you, \n", "built in a b\n"]);
 });
 
-it("a user without rights owns what is copied for it, without the ignored files", async () => {
+it("an entrypoint gets the arguments of CMD, and its user owns the copied files that are not ignored", async () => {
   const Dockerfile = `FROM ${base}
 RUN echo web:x:1500:1500::/srv/site:/bin/sh >> /etc/passwd && echo web:x:1500: >> /etc/group \\
  && mkdir -p /srv/site && chown web:web /srv/site
-WORKDIR /srv/site
+WORKDIR /srv
+WORKDIR site
 COPY --chown=web:web . .
+COPY --chmod=755 start.sh .
 USER web
 RUN id -un > built && ! touch /etc/mine 2> /dev/null
 EXPOSE 8080
+ENTRYPOINT ["./start.sh"]
 CMD ["httpd", "-f", "-p", "8080"]
 `;
   const files = {
     Dockerfile,
     ".env": "SECRET=1",
     "notes/x": "",
-    ".dockerignore": "*\n!public\npublic/**/*.key\n!public/shown.key\n",
+    "start.sh": '#!/bin/sh\nset -e\necho "$PWD: $*" > said\nexec "$@"\n',
+    ".dockerignore": "*\n!start.sh\n!public\npublic/**/*.key\n!public/shown.key\n",
     "public/a.txt": "a\n",
     "public/b/hidden.key": "",
     "public/shown.key": "",
@@ -115,22 +124,18 @@ CMD ["httpd", "-f", "-p", "8080"]
     "id -u; cat built; find . | sort; stat -c %U:%G public/a.txt; " +
     "ps -o user,args | grep -c '^web *httpd'";
   const said = await inSandbox(daemon, "owned", script);
-  const found = [".", "./built", "./public", "./public/a.txt", "./public/b", "./public/shown.key"];
+  const found = [
+    ".",
+    "./built",
+    "./public",
+    "./public/a.txt",
+    "./public/b",
+    "./public/shown.key",
+    "./said",
+    "./start.sh",
+  ];
   expect(said.trim().split("\n")).toEqual(["1500", "web", ...found, "web:web", "1"]);
-});
-
-it("an entrypoint script starts in the working folder, with the arguments of CMD", async () => {
-  const Dockerfile = `FROM ${base}
-WORKDIR /srv
-WORKDIR app
-COPY --chmod=755 start.sh .
-EXPOSE 8080
-ENTRYPOINT ["./start.sh"]
-CMD ["httpd", "-f", "-p", "8080"]
-`;
-  const script = '#!/bin/sh\nset -e\necho "$PWD: $*" > said\nexec "$@"\n';
-  await build("entry", { Dockerfile, "start.sh": script }, "--expose", "8080");
-  expect(await served("entry", "/said")).toEqual(["/srv/app: httpd -f -p 8080\n"]);
+  expect(await served("owned", "/said")).toEqual(["/srv/site: httpd -f -p 8080\n"]);
 });
 
 it("here-documents run and write files, and a mistake after them is refused by line", async () => {

@@ -161,27 +161,3 @@ CMD ["cat", "/usr/share/greet"]
   const said = await inSandbox(daemon, "deb", "cat /usr/share/greet; ls /packages /var/cache/apt");
   expect(said).toBe("hello apt\n/packages:\ngreet.deb\n\n/var/cache/apt:\narchives\n");
 });
-
-it("puts a static program into an empty image", async () => {
-  const base = await makeBaseImage(dir, "builder");
-  writeFiles(join(dir, "go"), {
-    "index.html": "hello static\n",
-    Dockerfile: `FROM --platform=$BUILDPLATFORM ${base} AS build
-ARG TARGETOS TARGETARCH
-WORKDIR /src
-RUN --mount=type=bind,target=. mkdir /out && cp /bin/busybox /out/httpd && cp index.html /out/
-FROM build AS test
-RUN false
-FROM scratch
-COPY --from=build /out/httpd /
-COPY --from=build --exclude=httpd /out /www
-EXPOSE 8080
-HEALTHCHECK CMD ["wget", "-q", "http://localhost:8080/index.html"]
-ENTRYPOINT ["/httpd", "-f", "-p", "8080"]
-CMD ["-h", "/www"]
-`,
-  });
-  await build("go", "go");
-  const { body } = await daemon.request("GET", "/v1/templates/go");
-  expect(body).toMatchObject({ status: "READY" });
-});

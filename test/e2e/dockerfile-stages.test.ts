@@ -1,9 +1,9 @@
 /** `tpl build` with stages, mounts and triggers, and builds that fail or are cancelled. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { utimesSync } from "node:fs";
+import { rmSync, utimesSync } from "node:fs";
 import { join } from "node:path";
-import { expect, it } from "vitest";
+import { beforeEach, expect, it } from "vitest";
 import { makeBaseImage } from "../support/base-images.ts";
 import { buildExecutable } from "../support/build.ts";
 import { waitFor, type Job } from "../support/daemon.ts";
@@ -19,6 +19,7 @@ import {
 } from "./setup/dockerfile-node.ts";
 
 useDockerfileNode();
+beforeEach(() => rmSync(join(dir, "context"), { recursive: true, force: true }));
 
 it("builds stages, scripts, mounts and files into a template, and knows them again", async () => {
   write({
@@ -82,6 +83,35 @@ CMD ["httpd", "-f", "-p", "8080", "-h", "/app"]
   const third = await build(...flags);
   expect(third.stderr).toMatch(/\[stage-1 5\/5\] WORKDIR \/home\/app \(cached\)/);
   expect(await inSandbox(daemon, second.stdout.trim(), "cat /app/main.txt")).toBe("two\n");
+});
+
+it("repeats only the steps from the first copy or mount of changed files", async () => {
+  write({
+    Dockerfile: `FROM ${base} AS build
+COPY main mode /app/
+RUN mkdir /deps /tools && echo library > /deps/a && ln /deps/a /deps/b && ln -s a /deps/c && \\
+    touch /tools/t && chmod $(cat /app/mode) /tools/t
+FROM ${base} AS deps
+COPY --from=build /deps /etc /deps/
+ENV A=1
+FROM deps AS last
+RUN --mount=from=build,source=/tools,target=/tools stat -c %a /tools/t > /mode
+COPY --from=build /app /app
+`,
+  });
+  const listRun = async (files: Record<string, string>) => {
+    write(files);
+    const { code, stderr } = await build("--name", "app", "--on-demand", "--idle");
+    expect(code, stderr).toBe(0);
+    return stderr.match(/(?<=^\[)(deps|last) \d(?!.*\(cached\)$)/gm) ?? [];
+  };
+  const read = () => inSandbox(daemon, "app", "cat /deps/c /mode /app/main");
+  expect(await listRun({ main: "one", mode: "600" })).toEqual(["deps 1", "last 1", "last 2"]);
+  expect(await listRun({ main: "two" })).toEqual(["last 2"]);
+  expect(await read()).toBe("library\n600\ntwo");
+  expect(await listRun({ mode: "700" })).toEqual(["last 1", "last 2"]);
+  expect(await listRun({})).toEqual([]);
+  expect(await read()).toBe("library\n700\ntwo");
 });
 
 it("runs the triggers of the base, replaces a folder by a file, and flattens a stage", async () => {
