@@ -3,9 +3,10 @@ import { randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { makePair } from "../support/certificates.ts";
 import { startCli, type CliProcess } from "../support/cli-process.ts";
+import { waitFor } from "../support/daemon.ts";
 import {
   PROXY_TIMEOUT_S,
   startNginx,
@@ -75,7 +76,8 @@ beforeAll(async () => {
     writeFileSync(join(dir, `${name}.pem`), pem);
   mkdirSync(join(dir, "folder"));
   for (const name of ["first", "second"]) writeFileSync(join(dir, "folder", name), `${name}\n`);
-  writeFileSync(join(dir, "large"), randomBytes(20_000_000));
+  // nginx takes bodies of 1 MiB by default.
+  writeFileSync(join(dir, "large"), randomBytes(3_000_000));
   for (const [name, start] of Object.entries(STARTS)) proxies.set(name, await start());
 });
 afterAll(async () => {
@@ -85,7 +87,7 @@ afterAll(async () => {
 
 describe("with open sessions", () => {
   beforeAll(async () => {
-    for (const name of WORKING) sessions.set(name, await openSessions(name));
+    await Promise.all(WORKING.map(async (name) => sessions.set(name, await openSessions(name))));
     // The silence itself is what is tested.
     await sleep((PROXY_TIMEOUT_S + 2) * 1_000);
   });
@@ -108,7 +110,7 @@ describe("with open sessions", () => {
       expect(stderr).toMatch(/^error: .*port 9/);
     });
 
-    test("20 MB are copied in both directions", async () => {
+    test("3 MB are copied in both directions", async () => {
       const [source, copy] = [join(dir, "large"), join(dir, name)];
       for (const args of [
         ["cp", source, "one:/large"],
@@ -142,6 +144,13 @@ test("through an unconfigured nginx, a command gets its input in separate reques
 
 test("a proxy without its daemon gives the error of an unreachable daemon", async () => {
   await b.stop();
+  onTestFinished(async () => {
+    await b.start({ flags: ["--listen", new URL(b.url).host] });
+    await waitFor(
+      "the sandbox",
+      async () => (await b.request("GET", "/v1/sandboxes/one")).status === 200,
+    );
+  });
   for (const name of WORKING) {
     const { stderr } = await cli(name, ["port-forward", "--stdio", "one", "8080"]).ended;
     expect(stderr).toContain("no daemon responds behind the proxy");

@@ -54,7 +54,17 @@ afterAll(async () => {
   await close();
 });
 
+async function restartBehind(port: number, authority: string): Promise<void> {
+  await daemon.stop();
+  env.TEMPLATECENTER_PROXY = toProxyUrl(port);
+  writeFileSync(env.TEMPLATECENTER_CA_FILE, authority);
+  await daemon.start();
+  web.seen.length = 0;
+}
+
 describe("with Squid's default rules", () => {
+  beforeAll(() => restartBehind(SQUID_PORTS.plain, web.authority.certificate));
+
   test("a pull, then apt, npm and a secret work in a guest", async () => {
     await run("secret create KEY --host api.example.test");
     expect(await run(`run -d --cpus 1 -m 512m --name one --secret KEY ${IMAGE}`)).toContain("sb-");
@@ -70,13 +80,10 @@ describe("with Squid's default rules", () => {
 
 describe("with inspection, and a changed certificate", () => {
   beforeAll(async () => {
-    await daemon.stop();
-    env.TEMPLATECENTER_PROXY = toProxyUrl(SQUID_PORTS.inspecting);
-    writeFileSync(env.TEMPLATECENTER_CA_FILE, squid.authority);
-    await daemon.start();
-    web.seen.length = 0;
+    await restartBehind(SQUID_PORTS.inspecting, squid.authority);
     await run(`run -d --cpus 1 -m 512m --name two ${IMAGE}`);
   });
+  afterAll(() => run("rm -f two"));
 
   test.each([
     ["apt", installWithApt("https"), "hello from apt"],
@@ -95,7 +102,6 @@ describe("with inspection, and a changed certificate", () => {
 
   test("an authority that a guest adds to its system counts despite the variables", async () => {
     expect(await sh("two", "readlink $SSL_CERT_FILE")).toBe("/etc/ssl/certs/ca-certificates.crt");
-    await run("rm -f two");
   });
 
   test("Java trusts the proxy, and a store on a volume stays as it is", async () => {
