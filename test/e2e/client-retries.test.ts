@@ -22,15 +22,21 @@ describe.each([
     const note = (warning: Error) => warnings.push(warning);
     process.on("warning", note);
     onTestFinished(() => void process.off("warning", note));
-    const sandbox = await connect().run("web");
+    const sandbox = await connect().run("web", { memory: "512Mi" });
     const { signal } = new AbortController();
     await Promise.all(
       numbers(500).map((name) => sandbox.files.write(`/${name}`, name, { signal })),
     );
     const results = await Promise.all(
-      numbers(400).map((name) => sandbox.exec(["cat", `/${name}`], { signal })),
+      numbers(400).map((name) =>
+        sandbox.exec(["cat", `/${name}`, "-"], { input: `+${name}`, signal }),
+      ),
     );
-    expect(results.map(({ stdout }) => stdout)).toEqual(numbers(400));
+    expect(results.map(({ stdout }) => stdout)).toEqual(
+      numbers(400).map((name) => `${name}+${name}`),
+    );
+    const all = await sandbox.exec(["cat", ...numbers(500)], { cwd: "/" });
+    expect(all.stdout).toBe(numbers(500).join(""));
     expect(warnings).toEqual([]);
     expect(daemon.output).not.toContain("MaxListeners");
     await sandbox.delete();
@@ -53,4 +59,17 @@ describe.each([
     expect(await daemon.items("/v1/sandboxes")).toMatchObject([{ sandbox_id: kept.id }]);
     await kept.delete();
   });
+});
+
+test("simultaneous uploads and writes of Blobs all arrive", async () => {
+  const sandbox = await new Client({ dataDir: daemon.dataDir }).run("web", { memory: "512Mi" });
+  onTestFinished(() => sandbox.delete());
+  const send = (name: string, index: number): Promise<unknown> =>
+    index % 2 === 0
+      ? sandbox.files.upload(import.meta.filename, `/streams/${name}`)
+      : sandbox.files.write(`/streams/${name}`, new Blob([name]));
+  await Promise.all(numbers(500).map(send));
+  expect(
+    (await sandbox.files.list("/streams")).filter(({ size_bytes }) => size_bytes > 0),
+  ).toHaveLength(500);
 });

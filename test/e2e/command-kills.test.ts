@@ -1,9 +1,10 @@
 /** A kill or a timeout ends everything that a command has started, and nothing else. */
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ESCAPES, startTree } from "../support/command-trees.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
-import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
+import { addTemporaryMember } from "./setup/temporary-member.ts";
 
 const TREE = `${Object.values(ESCAPES).join(" ")} wait`;
 const KILLED = { code: 0, signal: 9 };
@@ -124,15 +125,15 @@ test("a kill does not wake a sandbox, and takes effect before its next use", asy
 });
 
 test("a kill in a paused sandbox outlasts a restart of the daemon and a move", async () => {
-  const [tree, other] = [await startWholeTree("plain"), await startWholeTree("plain")];
-  await post("/plain/pause");
+  await post("", { template_id: "web", sandbox_id: "moved" });
+  const [tree, other] = [await startWholeTree("moved"), await startWholeTree("moved")];
+  await post("/moved/pause");
   await tree.kill();
   await daemon.kill();
   await daemon.start();
-  const member = await startMember(daemon, "b");
-  onTestFinished(() => member.remove());
-  await post("/plain/move", { node: "b" });
-  expect(await get("plain")).toMatchObject({ status: "PAUSED", node_id: "b" });
-  expect(await post("/plain/resume")).not.toHaveProperty("pending_kills");
+  await addTemporaryMember(daemon);
+  await post("/moved/move", { node: "b" });
+  expect(await get("moved")).toMatchObject({ status: "PAUSED", node_id: "b" });
+  expect(await post("/moved/resume")).not.toHaveProperty("pending_kills");
   expect([await tree.count(), await other.count()]).toEqual([0, 3]);
 });

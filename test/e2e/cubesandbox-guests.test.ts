@@ -71,16 +71,15 @@ afterAll(async () => {
 });
 
 describe("import cubesandbox", () => {
-  it("lists what it could take, and takes nothing", async () => {
+  it("takes templates once, rebuilds a lost one, and says why it leaves the others", async () => {
     const done = await daemon.cli(["import", "cubesandbox", service.url]);
     expect(done.code).toBe(0);
     expect(done.stdout).toMatch(new RegExp(`^${WEB} +web +planned import +${WEB} +-$`, "m"));
     expect(done.stdout).toMatch(/^snap-\w+ +before +refused +- +a sandbox's snapshot: /m);
     expect(done.stderr).toBe("hint: nothing was taken: name templates, or give --all\n");
     expect(await daemon.items("/v1/templates")).toEqual([]);
-  });
 
-  it("takes them with their names, over broken connections, and their guests have free space", async () => {
+    // The templates arrive with their names, over broken connections, and their guests have free space.
     service.downloads.length = 0;
     // The first byte was for the plan. Then the connection breaks twice.
     service.breaks.push(rootfs.bytes.length, rootfs.bytes.length, 10_000_000, 20_000_000);
@@ -106,26 +105,23 @@ describe("import cubesandbox", () => {
     const exec = ["--data-dir", daemon.dataDir, "sandbox", "exec", "one", "--", "sh", "-c", script];
     const said = await runCli(await buildExecutable(), exec);
     expect(said).toEqual({ code: 0, stdout: "blue\nas built\n", stderr: "" });
-  });
 
-  it("leaves alone what is here already", async () => {
+    // A second import leaves them alone.
     service.downloads.length = 0;
-    const { code, rows } = await run("--all");
-    expect([code, rows[WEB]?.["outcome"], rows[ODD]?.["outcome"]]).toEqual([
-      0,
-      "present",
-      "present",
-    ]);
+    const repeated = await run("--all");
+    expect([
+      repeated.code,
+      repeated.rows[WEB]?.["outcome"],
+      repeated.rows[ODD]?.["outcome"],
+    ]).toEqual([0, "present", "present"]);
     expect(service.downloads).toEqual([]);
     expect((await daemon.items("/v1/jobs")).length).toBe(2);
-  });
 
-  it("made templates that can be made again like others", async () => {
+    // They can be made again like other templates.
     const { body } = await daemon.request("POST", `/v1/templates/${WEB}/redo`, {});
     expect(await daemon.ended(String(body["job_id"]))).toMatchObject({ status: "READY" });
-  });
 
-  it("builds a template again whose root filesystem is gone", async () => {
+    // A template whose root filesystem is gone is built again.
     const { reference } = await assembleDemoImage(join(dir, "image"));
     const gone = { ...rootfs, id: "rfs-gone", bytes: Buffer.alloc(0), image: reference };
     service.artifacts.push(gone);
@@ -138,15 +134,14 @@ describe("import cubesandbox", () => {
     expect(refused.rows[GONE]?.["note"]).toMatch(
       /rfs-gone is gone: .*artifact source missing \(130593\); --rebuild makes it again from oci:/,
     );
-    const { code, rows } = await run("gone", "--rebuild");
-    expect([code, rows[GONE]?.["outcome"]]).toEqual([0, "rebuilt"]);
-    const here = rows[GONE]?.["local_template_id"];
+    const rebuilt = await run("gone", "--rebuild");
+    expect([rebuilt.code, rebuilt.rows[GONE]?.["outcome"]]).toEqual([0, "rebuilt"]);
+    const here = rebuilt.rows[GONE]?.["local_template_id"];
     expect(await daemon.get("/v1/templates/gone")).toMatchObject({ template_id: here });
     const again = await run("gone", "--rebuild");
     expect(again.rows[GONE]).toMatchObject({ outcome: "present", local_template_id: here });
-  });
 
-  it("tells for each template why it was not taken, and leaves nothing of it", async () => {
+    // Each template that is not taken gets a reason, and leaves nothing.
     const before = await daemon.items("/v1/artifacts");
     const wrong = createRequest({ ...rootfs, sha256: "0".repeat(64) });
     const text = { ...rootfs, id: "rfs-text", bytes: Buffer.alloc(2_000_000, "text") };
@@ -160,9 +155,9 @@ describe("import cubesandbox", () => {
       template("tpl-building", { status: "PENDING" }),
       template("tpl-failed", { status: "FAILED", last_error: "no probe" }),
     );
-    const { code, rows } = await run("--all");
-    expect(code).toBe(1);
-    const notes = Object.values(rows).map(
+    const failed = await run("--all");
+    expect(failed.code).toBe(1);
+    const notes = Object.values(failed.rows).map(
       ({ template_id, outcome, note }) => [template_id, `${outcome}: ${note}`] as const,
     );
     expect(Object.fromEntries(notes)).toMatchObject({

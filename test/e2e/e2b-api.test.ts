@@ -2,7 +2,7 @@
  * E2B's REST API with real guests, by the requests of its Python SDK and of older clients. Each is
  * sent to the node that has the sandbox, and to the other one.
  */
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { waitFor, type Row } from "../support/daemon.ts";
 import { GuestPair } from "../support/guest-pair.ts";
 import { cli } from "../support/web-cluster.ts";
@@ -15,6 +15,7 @@ const settings: Record<string, string> = {};
 beforeAll(async () => {
   pair = await GuestPair.make((index) => (index === 1 ? { env: settings } : {}));
   template = await pair.template("web");
+  await pair.template("only", [0]);
 });
 afterAll(() => pair.remove());
 
@@ -365,7 +366,8 @@ describe("a request", () => {
       expect(body).toEqual({ templateID: template, public: false });
     }
     const list = await send(1, "GET /templates?teamID=x");
-    expect(list.body).toMatchObject([
+    expect(list.body).toHaveLength(2);
+    expect((list.body as Row[]).filter(({ templateID }) => templateID === template)).toMatchObject([
       { templateID: template, aliases: ["web"], names: ["web"], createdBy: null, memoryMB: 128 },
     ]);
     expect((await send(1, "GET /v2/templates")).body).toEqual(list.body);
@@ -375,7 +377,6 @@ describe("a request", () => {
 
 describe("a sandbox starts", () => {
   it("where its template is, whichever node is called", async () => {
-    await pair.template("only", [0]);
     const made = await create(1, { templateID: "only" });
     expect(made["clientID"]).toBe("pair-0");
     expect(made["domain"]).toBe(`sandbox.localhost:${new URL(pair.node(1).url).port}`);
@@ -426,6 +427,11 @@ it("a sandbox whose node is away is not called gone", async () => {
 });
 
 it("keys are tokens with their roles, and those with the role use see their own sandboxes", async () => {
+  // From the first token on, requests over TCP need a token.
+  onTestFinished(async () => {
+    await cli(pair.node(0), "token reset");
+    await waitFor("the reset", async () => (await send(1, "GET /teams")).status === 200);
+  });
   const token = async (name: string, more: Row) => {
     const request = { name, e2b: true, ...more };
     const { status, body } = await pair.node(0).request("POST", "/v1/tokens", request);

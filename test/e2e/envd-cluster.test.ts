@@ -6,7 +6,7 @@ import { request as secureRequest } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { afterAll, beforeAll, expect, it, vi } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished, vi } from "vitest";
 import { makePair } from "../support/certificates.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import {
@@ -208,8 +208,12 @@ async function fetchPort(node: TestDaemon, id: string, headers: Record<string, s
   return response.statusCode;
 }
 
-// The last one, because from its first token on, requests over TCP need one.
 it("ports need a token unless they are public, and envd only its own", async () => {
+  // From the first token on, requests over TCP need a token.
+  onTestFinished(async () => {
+    await a.daemon.cli(["token", "reset"]);
+    await waitFor("the reset", async () => (await b.request("GET", "/v1/nodes")).status === 200);
+  });
   await a.run({ sandbox_id: "open", public_ports: true });
   const made = await a.daemon.request("POST", "/v1/tokens", { role: "use", name: "stranger" });
   const traffic = { "e2b-traffic-access-token": one.trafficToken };

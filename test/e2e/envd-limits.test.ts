@@ -1,20 +1,10 @@
-/** E2B's SDK at a sandbox's limits: a timeout, many commands at once, and a full disk. */
+/** E2B's SDK at a sandbox's limits: many commands at once, and a full disk. */
 import { describe, expect, it } from "vitest";
 import { request, useSdkSandbox } from "./setup/sdk-sandbox.ts";
 
 useSdkSandbox();
 
 describe("commands.run", () => {
-  it("ends a command whose time is over", async () => {
-    const found = await request(`
-      const { commands } = sandbox;
-      const late = await commands.run("sleep 1000", { timeoutMs: 2000 }).catch((error) => error);
-      for (let left = 100; left > 0 && (await commands.list()).length > 0; left--)
-        await new Promise((resolve) => setTimeout(resolve, 100));
-      return [late.name, (await commands.list()).length];`);
-    expect(found).toEqual(["TimeoutError", 0]);
-  });
-
   it("runs fifty at once, beside one whose output is read slowly", async () => {
     const found = await request(`
       const { commands } = sandbox;

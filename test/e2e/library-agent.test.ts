@@ -6,7 +6,7 @@ import { PassThrough } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { gzipSync } from "node:zlib";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import { Client, type Process, type Sandbox } from "../../src/client/library/index.ts";
 import { waitFor } from "../support/daemon.ts";
 import { daemon, useCliNode } from "./setup/cli-node.ts";
@@ -17,13 +17,15 @@ let client: Client;
 let sandbox: Sandbox;
 
 useCliNode();
-beforeAll(async () => {
+beforeEach(async () => {
   client = new Client({ dataDir: daemon.dataDir });
   sandbox = await client.run("web", {
     command: ["sleep", "9999"],
     cwd: "/work",
     timeoutMs: 3_599_001,
   });
+  // Unlike `afterEach`, this runs after a test has let a stopped daemon continue.
+  onTestFinished(() => sandbox.delete());
 });
 afterAll(() => fs.rm(dir, { recursive: true, force: true }));
 

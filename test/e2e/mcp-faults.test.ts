@@ -6,9 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type Row, type TestDaemon, waitFor } from "../support/daemon.ts";
-import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import { connectMcp } from "./setup/mcp-client.ts";
+import { addTemporaryMember } from "./setup/temporary-member.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-mcp-project-"));
 const VOLUME = ["-v", `${dir}:/work`];
@@ -173,8 +174,7 @@ test.each([
 });
 
 test("a sandbox keeps its folder, its command and its end on another node", async () => {
-  const other = await startMember(daemon, "b");
-  onTestFinished(() => other.remove());
+  const other = await addTemporaryMember(daemon);
   const { client, call, run, sh } = await connect(...VOLUME, "--delete-after", "1h");
   const box = await call("create_sandbox");
   const { snapshot_id } = await call("snapshot_sandbox", box);

@@ -147,6 +147,8 @@ test("the daemon deletes what a killed server has not kept", async () => {
     return (await daemon.items("/v1/snapshots")).length === 1;
   });
   expect(await daemon.items("/v1/snapshots")).toMatchObject([{ snapshot_id }]);
+  await daemon.request("DELETE", toPath(kept));
+  await daemon.request("DELETE", `/v1/snapshots/${String(snapshot_id)}`);
 });
 
 test.each([

@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { Client, type Sandbox } from "../../src/client/library/index.ts";
 import { listArchive } from "../../src/formats/archives.ts";
 import { waitFor } from "../support/daemon.ts";
@@ -33,12 +33,18 @@ const sh = (script: string) => runScript(daemon, "box", script);
 const unpack = (path: string, archive: Buffer, more = {}) =>
   box.files.write(path, archive, { archive: true, create: true, ...more });
 
+/** The file goes with its test, because another test copies the whole root. */
+async function makeHoles(size: string): Promise<void> {
+  await sh(`mkdir /huge; truncate -s ${size} /huge/holes`);
+  onTestFinished(() => box.files.delete("/huge"));
+}
+
 test("a lost client, a full disk and a killed daemon leave every file as it was", async () => {
   await expectWholeUploads(daemon, "box");
   await sh("umount /up");
 });
 
-test("so does a client of envd that leaves, with a form or without", async () => {
+test("a client of envd that leaves changes no file, with a form or without", async () => {
   await sh("mkdir /envd; mount -t tmpfs -o size=4m envd /envd; echo old >/envd/file");
   const token = String((await daemon.get("/v1/sandboxes/box"))["envd_token"]);
   const envd = { "x-sandbox-id": "box", "x-sandbox-port": "49983", "x-access-token": token };
@@ -58,7 +64,7 @@ test("so does a client of envd that leaves, with a form or without", async () =>
   expect(await sh("ls -A /envd; cat /envd/file; umount /envd")).toBe("file\nold\n");
 });
 
-test("and a client that has left before the daemon reads its body", async () => {
+test("a client that has left before the daemon reads its body changes no file", async () => {
   await sh("echo old >/early");
   const socket = connect(Number(new URL(daemon.url).port), "127.0.0.1");
   const head = "PUT /v1/sandboxes/box/files?path=/early HTTP/1.1\r\nHost: localhost";
@@ -146,7 +152,7 @@ test("a copy of the root or of /proc ends, and a copy that is given up leaves no
   await box.files.download("/proc/version", join(dir, "version"));
   expect(fs.readFileSync(join(dir, "version"), "utf8")).toContain("Linux version");
 
-  await sh("mkdir /huge; truncate -s 500G /huge/holes");
+  await makeHoles("500G");
   for await (const bytes of box.files.readStream("/huge", { archive: true }))
     if (bytes.length > 0) break;
   await waitFor("its end", async () => !(await sh("busybox ps")).includes(".copy-files"));
@@ -193,13 +199,14 @@ test("cp replaces a file of this machine only when it is whole, and writes throu
   const [kept, own] = [join(results, "holes"), join(dir, "own")];
   fs.mkdirSync(results);
   for (const path of [kept, own]) fs.writeFileSync(path, "old");
-  await sh("truncate -s 2G /huge/holes");
+  await makeHoles("2G");
   const copy = start("cp box:/huge/holes", [kept]);
   await waitFor("the part", async () => fs.readdirSync(results).length === 2);
   copy.child.kill("SIGINT");
   expect((await copy.ended).code).not.toBe(0);
   expect([fs.readdirSync(results), fs.readFileSync(kept, "utf8")]).toEqual([["holes"], "old"]);
 
+  await box.files.write("/later", content);
   fs.symlinkSync(own, join(results, "later"));
   expect(await cli("cp box:/later", `${results}/`)).toMatchObject({ code: 0 });
   expect((await execa("cat", [own, join(results, "later")])).stdout).toBe("oldnew");
