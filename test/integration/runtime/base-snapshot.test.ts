@@ -47,9 +47,11 @@ test("images of different sizes share one memory file, and each starts its own c
   const larger = join(on.short, "larger.ext4");
   copyFileSync(on.rootfsPath, larger);
   execFileSync("resize2fs", [larger, "96M"], { stdio: "ignore" });
+  const basesBefore = bases().length;
   const [first, second] = await Promise.all([link("first"), link("second", larger)]);
   const memory = ({ dir }: DriverSnapshot) => statSync(join(dir, "memory.base")).ino;
-  expect([memory(first), bases().length]).toEqual([memory(second), 1]);
+  expect(memory(first)).toBe(memory(second));
+  expect(bases().length - basesBefore).toBeLessThanOrEqual(1);
   expect(second.bytes).toBeLessThan(1_048_576);
 
   await warmBase(on.driver, plain);

@@ -7,12 +7,22 @@ import { realClock } from "../../../src/system/clock.ts";
 import { TIMER_MARK } from "../../../src/runtime/guest/guest-init.ts";
 import { MICROVM } from "../../../src/runtime/qemu/machines/microvm.ts";
 import { measureTscKhz } from "../../../src/runtime/qemu/host/tsc-frequency.ts";
-import { MAX_BOOTS, STALL_MS } from "../../../src/runtime/vm/guests/boot-retry.ts";
+import { MAX_BOOTS } from "../../../src/runtime/vm/guests/boot-retry.ts";
 import type { Clock, GuestSpec, RuntimeDriver } from "../../../src/domain/index.ts";
 import { processesBelow, waitFor } from "../../support/daemon.ts";
 import { guestAssets, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
 import { scaled } from "../../support/time-scale.ts";
+
+/** A boot counts as hung after this time, instead of the product's STALL_MS. */
+const SHORT_STALL_MS = scaled(6_000);
+
+vi.mock(import("../../../src/runtime/vm/guests/boot-progress.ts"), async (importOriginal) => {
+  const real = await importOriginal();
+  const awaitStall: typeof real.awaitStall = (watch, awaitsImage) =>
+    real.awaitStall({ ...watch, limitMs: SHORT_STALL_MS }, awaitsImage);
+  return { ...real, awaitStall };
+});
 
 /** The kernel finds no init script, and sleeps until a root disk appears. */
 const SLEEPS = ["rdinit=/missing", "root=/dev/missing", "rootwait"];
@@ -109,25 +119,21 @@ test("a measurement of the counter is repeated if its QEMU stands still", async 
   expect(Math.abs(khz / stored.tsc_khz - 1)).toBeLessThan(0.011);
 });
 
-test(
-  "after the last boot, the error has the kernel's last lines, and nothing is left",
-  async () => {
-    const boots = spoilBoots(SLEEPS, MAX_BOOTS);
-    await expect(makeTemplate("hangs", webGuest()).made).rejects.toMatchObject({
-      code: "guest_boot_failed",
-      message: expect.stringMatching(
-        /no progress for 30 s \(boot 4 of 4\).*Waiting for root device/,
-      ) as string,
-    });
-    expect(boots).toHaveBeenCalledTimes(MAX_BOOTS);
-    expect(await processesBelow(templatesDir)).toEqual([]);
-    expect(readdirSync(templatesDir).filter((name) => name.startsWith("hangs"))).toEqual([]);
-  },
-  scaled(600_000),
-);
+test("after the last boot, the error has the kernel's last lines, and nothing is left", async () => {
+  const boots = spoilBoots(SLEEPS, MAX_BOOTS);
+  await expect(makeTemplate("hangs", webGuest()).made).rejects.toMatchObject({
+    code: "guest_boot_failed",
+    message: expect.stringMatching(
+      /no progress for 30 s \(boot 4 of 4\).*Waiting for root device/,
+    ) as string,
+  });
+  expect(boots).toHaveBeenCalledTimes(MAX_BOOTS);
+  expect(await processesBelow(templatesDir)).toEqual([]);
+  expect(readdirSync(templatesDir).filter((name) => name.startsWith("hangs"))).toEqual([]);
+});
 
 test("a guest that hardly gets a processor, and whose command is slow, does not count as hung", async () => {
-  const slowMs = STALL_MS + 5_000;
+  const slowMs = SHORT_STALL_MS + 3_000;
   const { lines, made } = makeTemplate("slow", serveAfter(`echo ran; sleep ${slowMs / 1_000}`));
   const signalGuest = async (signal: NodeJS.Signals) => {
     for (const pid of await processesBelow(templatesDir)) process.kill(pid, signal);
@@ -136,7 +142,7 @@ test("a guest that hardly gets a processor, and whose command is slow, does not 
   for (const until = performance.now() + slowMs; performance.now() < until;) {
     await realClock.sleep(100);
     await signalGuest("SIGSTOP");
-    await realClock.sleep(2_000);
+    await realClock.sleep(SHORT_STALL_MS / 15);
     await signalGuest("SIGCONT");
   }
   await made;

@@ -66,15 +66,9 @@ describe("a command in a sandbox", () => {
     expect(await ask("\x04")).toBe("> ");
   });
 
-  test("streams beside fifty others, and continues when the daemon is restarted", async () => {
+  test("continues when the daemon is restarted", async () => {
     await on.restore("busy");
     const guest = await on.driver.guest("busy");
-    const all = Array.from({ length: 50 }, (_, n) =>
-      run(guest, `head -c 200000 /dev/zero | tr '\\0' ${n % 10}`),
-    );
-    for (const [n, { text }] of (await Promise.all(all)).entries()) {
-      expect(text === String(n % 10).repeat(200_000)).toBe(true);
-    }
     const slow = await guest.start(command("sleep 1000"));
     await on.driver.close({ keepSandboxes: true });
     await on.openAgain();

@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { waitFor } from "../../support/daemon.ts";
 import {
   findFilters,
@@ -18,8 +18,9 @@ beforeAll(async () => {
   await lab.boot("tpl", {});
   await lab.start("box", {});
   await lab.install("box", join(import.meta.dirname, "socket-client.c"), "/client");
-  [filter = 0] = findFilters(join(lab.dir, "sandboxes/box"));
 });
+// A test may have the filter replaced.
+beforeEach(() => void ([filter = 0] = findFilters(join(lab.dir, "sandboxes/box"))));
 afterAll(() => lab.close());
 
 const { echo, reset, closed } = LAB_PORTS;
@@ -118,6 +119,11 @@ describe("a guest without rules", () => {
       (await run("busybox timeout 2 /client udp api.example.com 7 1")) === "1 right, end";
     writeFileSync(join(lab.dir, "resolv.conf"), "nameserver 198.51.100.54\n");
     inLab("ip addr del 198.51.100.53/32 dev lo");
+    onTestFinished(async () => {
+      inLab("ip addr add 198.51.100.53/32 dev lo");
+      writeFileSync(join(lab.dir, "resolv.conf"), "nameserver 198.51.100.53\n");
+      await expect.poll(() => run("/client dns 10.0.2.3 53 51")).toBe("198.51.100.7");
+    });
     await expect.poll(resolves).toBe(true);
   });
 });

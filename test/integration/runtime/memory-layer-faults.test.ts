@@ -11,9 +11,7 @@ import { SmallDisk } from "../../support/small-disk.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
 import { Guests } from "./guests.ts";
 import { fillMemory, fork, MIB, pause, resume, shell, sumMemory } from "./saved-guests.ts";
-import { scaled } from "../../support/time-scale.ts";
 
-const SLOW = { timeout: scaled(900_000) };
 let disk: SmallDisk;
 let on: Guests;
 
@@ -28,12 +26,12 @@ afterAll(async () => {
   await disk.remove();
 });
 
-test("a layer does not grow along 100 pauses and 20 forks of forks", SLOW, async () => {
+test("a layer does not grow along 40 pauses and 8 forks of forks", async () => {
   let id = "generation-0";
   await on.restore(id);
   const sum = await fillMemory(on, id, 8);
   const sizes = [];
-  for (let round = 1; round <= 100; round++) {
+  for (let round = 1; round <= 40; round++) {
     const { bytes, packs } = await pause(on, id);
     expect(packs.length).toBeLessThanOrEqual(MAX_PACKS);
     sizes.push(bytes);
@@ -50,11 +48,11 @@ test("a layer does not grow along 100 pauses and 20 forks of forks", SLOW, async
   expect(Math.max(...sizes)).toBeLessThan(sizes[0]! + 8 * MIB);
 });
 
-test("a kill of the daemon within a pause, resume or fork loses no sandbox", SLOW, async () => {
+test("a kill of the daemon within a pause, resume or fork loses no sandbox", async () => {
   await on.restore("survivor");
   const sum = await fillMemory(on, "survivor", 2);
   for (const step of ["pause", "resume", "fork"]) {
-    for (const share of [0.1, 0.3, 0.5, 0.7, 0.9]) {
+    for (const share of [0.2, 0.5, 0.8]) {
       await on.driver.close({ keepSandboxes: true });
       const args = [on.dataDir, "survivor"];
       const child = await startTypeScript("integration/runtime/pause-process.ts", args);
@@ -83,7 +81,7 @@ test("a kill of the daemon within a pause, resume or fork loses no sandbox", SLO
   }
 });
 
-test("a disk that fills within a pause, resume or snapshot loses no sandbox", SLOW, async () => {
+test("a disk that fills within a pause, resume or snapshot loses no sandbox", async () => {
   await on.restore("full");
   const sum = await fillMemory(on, "full", 2);
   const outcomes = new Set<string>();

@@ -219,21 +219,14 @@ describe("the rules of a running guest", () => {
   });
 });
 
-test("a guest is cut off when its filter ends, until it gets rules again", async () => {
-  await start("dead", { deny_out: ["203.0.113.9"] });
-  const [filter, ...others] = filtersOf("dead");
-  expect(others).toEqual([]);
-  process.kill(filter!, "SIGKILL");
-  expect(await reached("dead", [SERVERS[0]!, "10.0.2.2"])).toEqual([]);
-  await lab.change("dead", { deny_out: ["203.0.113.9"] });
-  expect(await reached("dead", SERVERS)).toEqual(SERVERS.slice(0, 2));
-});
-
-test("the next daemon replaces an ended filter too, through its spawner", async () => {
+test("a guest is cut off when its filter ends, until the next daemon's spawner replaces it", async () => {
   await start("adopted", { deny_out: ["203.0.113.9"] });
   await lab.reopen();
-  process.kill(filtersOf("adopted")[0]!, "SIGKILL");
-  expect(await reached("adopted", [SERVERS[0]!])).toEqual([]);
+  const [filter, ...others] = filtersOf("adopted");
+  expect(others).toEqual([]);
+  process.kill(filter!, "SIGKILL");
+  const asks = [SERVERS[0]!, "10.0.2.2"].map((host) => reached("adopted", [host]));
+  expect(await Promise.all(asks)).toEqual([[], []]);
   await lab.change("adopted", { deny_out: ["203.0.113.9"] });
   expect(await reached("adopted", SERVERS)).toEqual(SERVERS.slice(0, 2));
   const status = readFileSync(`/proc/${filtersOf("adopted")[0]}/status`, "utf8");

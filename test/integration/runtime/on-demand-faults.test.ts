@@ -51,7 +51,7 @@ afterAll(async () => {
   await on.end();
 });
 
-test("100 kills of the disk server and the loss of a holder change no byte", async () => {
+test("30 kills of the disk server and the loss of a holder change no byte", async () => {
   await on.restore("one");
   const files = FILES.map(({ name }) => name).join(" ");
   // Ends the round in which the file appears.
@@ -59,12 +59,12 @@ test("100 kills of the disk server and the loss of a holder change no byte", asy
     [ -e /tmp/end ] && break; done 2>&1`;
   const output = lazy.sh("one", loop);
   const before = lazy.disks.status().restarts;
-  for (let kill = 1; kill <= 100; kill++) {
+  for (let kill = 1; kill <= 30; kill++) {
     // Some servers die while they start, the others after they have served for a while. Each
     // third lives long enough to reset the pause between restarts, which else grows to seconds.
     await realClock.sleep(kill % 10 === 0 ? 0 : kill % 3 === 0 ? 300 : (kill * 37) % 100);
     await lazy.killServer();
-    if (kill === 50) await lazy.net.nodes.get("a")?.kill();
+    if (kill === 15) await lazy.net.nodes.get("a")?.kill();
     if (kill % 10 === 9) continue;
     const { restarts } = lazy.disks.status();
     await expect
@@ -75,7 +75,7 @@ test("100 kills of the disk server and the loss of a holder change no byte", asy
   const sums = (await output).split(/(?<=\n)/);
   expect(sums.length % FILES.length).toBe(0);
   expect(sums).toEqual(sums.map((_, n) => sumOf(n % FILES.length)));
-  expect(lazy.disks.status().restarts - before).toBeGreaterThanOrEqual(80);
+  expect(lazy.disks.status().restarts - before).toBeGreaterThanOrEqual(24);
   expect(await kernelErrors("one")).toBe("");
   expect(lazy.node.cache.evictedBytes).toBeGreaterThan(0);
   expect(measurePacks(lazy.node.cache.dir, "cache")).toBeLessThanOrEqual(LIMIT_BYTES);

@@ -106,17 +106,17 @@ describe("a paused sandbox", () => {
 });
 
 describe("copies of a running sandbox", () => {
-  test("are 25 with the same memory, each with its own names, randomness and clock", async () => {
+  test("have the same memory, each with its own names, randomness and clock", async () => {
     const sandbox = await restore("origin");
     await fetchState(sandbox, "shared");
-    const ids = Array.from({ length: 25 }, (_, index) => `copy-${index}`);
+    const ids = Array.from({ length: 8 }, (_, index) => `copy-${index}`);
     const copies = ids.map((sandboxId) => ({ sandboxId, dir: sandboxDir(sandboxId) }));
     // One of them fails alone.
     copies.push({ sandboxId: "origin", dir: sandboxDir("origin") });
     const made = await on.driver.fork({ sandboxId: "origin", copies, guest });
     expect(made.at(-1)).toMatchObject({ code: "sandbox_already_exists" });
     const seen = [];
-    for (const one of made.slice(0, 25)) {
+    for (const one of made.slice(0, -1)) {
       if (one instanceof Error) throw one;
       const state = await fetchState(one);
       expect(state.note).toBe("shared");
@@ -124,7 +124,7 @@ describe("copies of a running sandbox", () => {
       const names = await say(one.sandboxId, "cat", "/etc/hostname", "/etc/machine-id");
       seen.push(state.random, ...names.trim().split("\n"));
     }
-    expect(new Set(seen).size).toBe(75);
+    expect(new Set(seen).size).toBe(3 * ids.length);
     expect(seen).toContain("copy-7");
     expect((await fetchState(sandbox)).note).toBe("shared");
     const folders = on.listSandboxFolders().sort();

@@ -56,6 +56,9 @@ describe.each(["amd64", "arm64"])("with two processors of %s", (architecture) =>
       expect(await shell(on.driver, id, STATES)).toBe("T\nfrozen 1\n1\n950000\n");
   });
 
+  // The remaining cases concern the kernel's scheduler, which both architectures share.
+  if (architecture !== "amd64") return;
+
   test("a program that keeps a processor at the top priority fails the fork, and nothing else", async () => {
     await on.restore("original");
     const start = `taskset 2 /bin/random-log ${LOGS}/top 99 ${QUIET} &`;
