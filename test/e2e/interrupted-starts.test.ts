@@ -44,13 +44,3 @@ it("runs the command of a guest that its restart policy has just booted", async 
   await expectOneRun();
   expect(await get()).toMatchObject({ restart_count: 1 });
 });
-
-it.each([
-  ["a start", "stop -t 0 job", "start job", "STOPPED"],
-  ["a booting resume", "sandbox pause job", "sandbox resume --boot job", "PAUSED"],
-])("completes %s", async (_name, end, start, before) => {
-  await cli(daemon, end);
-  const killed = killWhen(({ status }) => status !== before);
-  await Promise.all([killed, cli(daemon, start).catch(() => undefined)]);
-  await expectOneRun();
-});

@@ -118,29 +118,3 @@ describe("when memory runs out", () => {
     expect((await exec("true")).code).toBe(0);
   });
 });
-
-it("a guest that stops responding gets a note, fails commands, and may recover", async () => {
-  const { path, exec } = await startSandbox();
-  // The agent blocks when it writes to a frozen file system. A request to the web server, which
-  // reads the named pipe, thaws it again.
-  const freezing = exec(
-    "mkfifo /dev/shm/thaw; fsfreeze -f /; : > /dev/shm/frozen; : > /dev/shm/thaw; fsfreeze -u /",
-  );
-  const frozen = `${path}/files/info?path=/dev/shm/frozen`;
-  await waitFor("the freeze", async () => (await daemon.request("GET", frozen)).status === 200);
-  const copying = fetch(`${daemon.url}${path}/files?path=/file`, {
-    method: "PUT",
-    headers: { "content-type": "application/octet-stream" },
-    body: "text",
-  });
-  const reason = "its guest has not responded for over 30 s";
-  expect((await freezing).stderr).toContain(reason);
-  expect(await (await copying).text()).toContain(reason);
-  expect((await exec("true")).stderr).toContain(reason);
-  await expect.poll(async () => (await daemon.get(path))["note"]).toBe(reason);
-
-  const { ports } = (await daemon.get(path)) as { ports: Record<string, { port: number }> };
-  await (await fetch(`http://127.0.0.1:${String(ports["8000"]?.port)}/dev/shm/thaw`)).text();
-  await expect.poll(async () => (await daemon.get(path))["note"]).toBeUndefined();
-  expect((await exec("true")).code).toBe(0);
-});

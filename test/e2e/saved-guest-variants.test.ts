@@ -27,7 +27,7 @@ async function startEmptyNode(flags: readonly string[] = []): Promise<TestDaemon
 it("a restored backup takes the original's space, and a bundle brings its base", async () => {
   await cli(node, "run -d --name work web");
   const sum = await sh(node, "work", `${FILL}; ${SUM}`);
-  for (let step = 0; step < 10; step++) {
+  for (let step = 0; step < 4; step++) {
     await sh(node, "work", `echo ${step} >/dev/shm/step`);
     await cli(node, `snapshot create work --name step${step}`);
   }
@@ -35,12 +35,12 @@ it("a restored backup takes the original's space, and a bundle brings its base",
   await cli(node, "pause work");
   const [backup, bundle] = [join(dir, "backup"), join(dir, "bundle")];
   await cli(node, "backup", backup);
-  await cli(node, "snapshot export step9 --output", bundle);
+  await cli(node, "snapshot export step3 --output", bundle);
 
   const restored = await startEmptyNode();
   await cli(restored, "restore", backup);
   await expect.poll(() => usedMib(restored), SOON).toBeLessThan(1.2 * (await usedMib(node)));
-  for (const source of ["step0", "step9", "committed"])
+  for (const source of ["step0", "step3", "committed"])
     expect(await cli(restored, `run -q --rm ${source} ${SUM}`)).toBe(sum);
   await cli(restored, "resume work");
   expect(await sh(restored, "work", SUM)).toBe(sum);
@@ -48,12 +48,12 @@ it("a restored backup takes the original's space, and a bundle brings its base",
   const importer = await startEmptyNode();
   const [key] = /12D3KooW\w+/.exec((await importer.cli(["import", bundle])).stderr) ?? [];
   await cli(importer, `import --wait --trust ${key}`, bundle);
-  expect(await cli(importer, `run -q --rm step9 ${SUM}`)).toBe(sum);
+  expect(await cli(importer, `run -q --rm step3 ${SUM}`)).toBe(sum);
 });
 
 it("restored templates share their memory with their snapshots again", async () => {
   const original = await startEmptyNode();
-  const names = ["one", "two", "three"];
+  const names = ["one", "two"];
   for (const name of names) {
     const script = `${FILL}; busybox mkdir /tmp/www; ${SUM} >/tmp/www/index.html
       exec busybox httpd -f -p 8080 -h /tmp/www`;

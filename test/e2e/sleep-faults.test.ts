@@ -18,7 +18,7 @@ const asleep = () => waitFor("its sleep", async () => "asleep_since" in (await g
 const exec = (script: string) => daemon.cli(["sandbox", "exec", "nap", "--", "sh", "-c", script]);
 
 beforeAll(async () => {
-  disk = await SmallDisk.make(2 * 1024 ** 3);
+  disk = await SmallDisk.make(512 * 1024 ** 2);
   ({ daemon } = await startWebDaemon([], { dataDir: disk.path }));
   sandboxes = join(daemon.dataDir, "sandboxes");
   const request = { template_id: "web", sandbox_id: "nap", sleep_after_s: 2, timeout_s: 3_600 };

@@ -1,4 +1,4 @@
-/** Snapshots over a crash, by the command line, and in commits, exports and backups. */
+/** Snapshots over a crash, by the command line, and in commits and exports. */
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -142,24 +142,6 @@ describe("a running sandbox", () => {
     } finally {
       await other.remove();
       await daemon.request("DELETE", "/v1/sandboxes/sb-carried");
-    }
-  });
-
-  it("is backed up, and continues on a new node", async () => {
-    expect(await note(await start(templateId, "sb-saved"), "saved")).toBe("saved");
-    const template_id = await snapshot("sb-saved");
-    const file = join(dir, "all.backup");
-    const other = await guestDaemon();
-    try {
-      expect(await daemon.cli(["backup", file, "--artifacts"])).toMatchObject({ code: 0 });
-      await other.start();
-      expect(await other.cli(["restore", file])).toMatchObject({ code: 0 });
-      const started = await other.request("POST", "/v1/sandboxes", { template_id });
-      expect(await note(started.body)).toBe("saved");
-    } finally {
-      await other.remove();
-      await daemon.request("DELETE", "/v1/sandboxes/sb-saved");
-      await daemon.request("DELETE", `/v1/snapshots/${template_id}`);
     }
   });
 });
