@@ -1,6 +1,6 @@
 /** Allow lists with aliases, the proxy, private networks, builds, and changes of the sandbox. */
 import { execa } from "execa";
-import { beforeAll, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, test } from "vitest";
 import { operate } from "../support/customers.ts";
 import { scaled } from "../support/time-scale.ts";
 import {
@@ -52,9 +52,10 @@ async function beginDownload() {
 }
 const awaitDownload = () => sh("until [ -e /done ]; do busybox sleep 0.1; done; cat /result");
 
-beforeAll(async () => {
+beforeEach(async () => {
   expect(await run(`sandbox run web --name box ${RULES}`)).toContain("sb-");
 });
+afterEach(() => run("rm -f box"));
 
 test("a CNAME chain leads to the allowed site, and opens no site of its targets", async () => {
   const url = "http://chain.example.test/";
@@ -137,7 +138,6 @@ test("the proxy looks up no other name, and leads no unchecked connection to a d
   expect(await sh(sendRequests("11.0.0.9", OTHER))).toContain("allow no DNS query");
   expect(await sh(sendRequests("11.0.0.9", ALLOWED, OTHER))).toContain("is not an address of");
   expectOnlyAllowed();
-  await run("sandbox egress box --clear");
 });
 
 test("10.0.2.3 allows all queries, and an address all its sites", async () => {

@@ -1,5 +1,5 @@
 /** Volumes that a start creates, and that a deletion takes along, with real guests. */
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, onTestFinished, test } from "vitest";
 import { type Call, callsWith } from "../support/customers.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, joinMember } from "../support/guest-daemon.ts";
@@ -35,6 +35,10 @@ async function listVolumes(prefix: string, caller?: Call): Promise<string[]> {
 }
 
 async function createCaller(...flags: string[]) {
+  // While a token exists, requests over TCP need one.
+  onTestFinished(async () => {
+    await cli("token", "reset");
+  });
   const { token } = JSON.parse(await cli("token", "create", "--json", ...flags)) as Row;
   return callsWith([a], String(token));
 }

@@ -41,7 +41,7 @@ afterAll(async () => {
   rmSync(dir, { recursive: true });
 });
 
-test("an image runs with the architecture of its node, or with the chosen one", async () => {
+test("guests of both architectures run, grow, build, move and are taken over", async () => {
   await succeed(x86, "network", "create", "lan");
   await succeed(x86, "volume", "create", "data", "--size", "32m", "--node", "arm");
   // Without --node, the network's random id chooses the node of its first member.
@@ -64,9 +64,8 @@ test("an image runs with the architecture of its node, or with the chosen one", 
   );
   expect(await sh("one", "uname -m; wget -qO- http://two:8080")).toBe("x86_64\narm64");
   expect(await sh("two", "uname -m; wget -qO- http://one:8080")).toBe("aarch64\namd64");
-});
 
-test("an arm64 guest grows, gets the host's programs, and starts again from its disk", async () => {
+  // An arm64 guest grows, gets the host's programs, and starts again from its disk.
   await succeed(x86, "sandbox", "resize", "two", "--cpus", "3", "--memory", "3584m");
   expect(await sh("two", "nproc; awk '/MemTotal/ { print int($2 / 1000000) }' /proc/meminfo")).toBe(
     "3\n3",
@@ -81,9 +80,8 @@ test("an arm64 guest grows, gets the host's programs, and starts again from its 
   );
   await succeed(x86, "start", "two");
   expect(await sh("two", "cat /root/note; uname -m")).toBe("kept\naarch64");
-});
 
-test("the steps of a Dockerfile run on a node of each architecture", async () => {
+  // The steps of a Dockerfile run on a node of each architecture.
   const context = mkdtempSync(join(dir, "context-"));
   writeFileSync(
     join(context, "Dockerfile"),
@@ -113,9 +111,8 @@ test("the steps of a Dockerfile run on a node of each architecture", async () =>
     "amd64 x86_64",
     "arm64 aarch64",
   ]);
-});
 
-test("a node that emulates takes sandboxes of its second architecture, also from a lost node", async () => {
+  // A node that emulates takes sandboxes of its second architecture, also from a lost node.
   both = await startMember(x86, "both", running("amd64,arm64"));
   await sh("on-arm", "echo moved > /dev/shm/note");
   await succeed(x86, "sandbox", "move", "on-arm");

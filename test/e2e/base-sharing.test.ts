@@ -31,7 +31,7 @@ async function untilReadyOn(template: string, count: number): Promise<void> {
   await expect.poll(countReady, SOON).toBe(count);
 }
 
-it("a new node fetches the base once, and boots no kernel", async () => {
+it("nodes fetch, replace, use and repair one base", async () => {
   await makeWeb(a, "first");
   const b = await joinMember(a, await createNode("b"), "b");
   await untilReadyOn("first", 2);
@@ -39,9 +39,8 @@ it("a new node fetches the base once, and boots no kernel", async () => {
   expect(await grownMib(b, () => makeWeb(b, "second"))).toBeLessThan(20);
   expect(b.output).not.toContain("a base snapshot was made");
   expect(await cli(b, "run -q --rm --node b second wget -qO- localhost:8080")).toContain("hello");
-});
 
-it("a node that has booted a base of its own takes the cluster's instead", async () => {
+  // A node that has booted a base of its own takes the cluster's instead.
   const c = await createNode("c");
   await c.start();
   await makeWeb(c, "alone");
@@ -52,10 +51,9 @@ it("a node that has booted a base of its own takes the cluster's instead", async
   await untilReadyOn("second", 3);
   await expect.poll(() => listBases(a, "c"), SOON).toEqual(await listBases(a, "a"));
   await expect.poll(() => usedMib(c), SOON).toBeLessThan(1.2 * (await usedMib(a)));
-});
 
-it("a commit and a move cost another node only the guest's changes", async () => {
-  const b = nodes["b"]!;
+  // A commit and a move cost another node only the guest's changes.
+
   await cli(a, "run -d --name work --node a first");
   const sum = await sh(a, "work", `${FILL}; ${SUM}`);
   const commit = () => cli(a, "tpl commit work --name committed --wait");
@@ -65,9 +63,8 @@ it("a commit and a move cost another node only the guest's changes", async () =>
   const { body } = await a.request("POST", "/v1/sandboxes/mover/move", { node: "b" });
   expect(body["sent_bytes"], JSON.stringify(body)).toBeLessThan(5 * 1_024 ** 2);
   expect(await sh(b, "mover", SUM)).toBe(sum);
-});
 
-it("a start repairs a damaged base from another node", async () => {
+  // A start repairs a damaged base from another node.
   const { template_id } = await a.get("/v1/templates/second");
   const folder = (await a.names("templates")).find((name) => name.startsWith(String(template_id)));
   const path = join(a.dataDir, "templates", String(folder), "memory.base");

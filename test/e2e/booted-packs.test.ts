@@ -77,7 +77,7 @@ beforeAll(async () => {
 });
 afterAll(() => Promise.all([pair.remove(), family.registry.stop()]));
 
-it("downloads and stores only the own layer of an image", async () => {
+it("templates store only their own bytes, and their sandboxes need neither base template nor daemon", async () => {
   const container_overrides = {
     command: ["/bin/busybox"],
     args: ["httpd", "-f", "-p8080", "-h/"],
@@ -86,9 +86,8 @@ it("downloads and stores only the own layer of an image", async () => {
   const booted = { on_demand: false, exposed_ports: [8080], container_overrides };
   const request = family.add([base, randomLayer(MIB)], booted);
   await expectOnlyOwnBytes("web", "templates/from-image", request);
-});
 
-it("stores only what the steps of a build with a start command have written", async () => {
+  // A build with a start command stores only what its steps have written.
   const words = ["/bin/sh", "-c", `/bin/busybox head -c ${MIB} /dev/urandom >/own`];
   await expectOnlyOwnBytes("built", "templates/build", {
     stages: [{ image: pulled["source_image_ref"], steps: [{ type: "run", words }] }],
@@ -99,9 +98,8 @@ it("stores only what the steps of a build with a start command have written", as
   });
   await start("built", "of-build", 1);
   await expectBase("of-build");
-});
 
-it("converts the recorded bytes again when every node has lost them", async () => {
+  // The recorded bytes are converted again when every node has lost them.
   const hex = await readHex("web");
   await Promise.all(pair.nodes.map((node) => node.stop()));
   for (const { dataDir } of pair.nodes) {
@@ -117,9 +115,8 @@ it("converts the recorded bytes again when every node has lost them", async () =
   await finish("templates/web/redo");
   expect(await readHex("web")).toBe(hex);
   for (const node of pair.nodes) expect(await node.names("artifacts/chunks/held")).toContain(hex);
-});
 
-it("pauses, moves and forks a sandbox after the base's template is deleted", async () => {
+  // A sandbox pauses, moves and forks after the base's template is deleted.
   expect(await pair.node(0).cli(["tpl", "delete", "base"])).toMatchObject({ code: 0 });
   await post("gc");
   await start("web", "one", 1);
@@ -130,9 +127,8 @@ it("pauses, moves and forks a sandbox after the base's template is deleted", asy
   const copies = await pair.node(0).items("/v1/sandboxes");
   expect(copies).toHaveLength(2);
   for (const { sandbox_id } of copies) await expectBase(String(sandbox_id));
-});
 
-it("lets a sandbox read a file for the first time while no daemon runs", async () => {
+  // A sandbox reads a file for the first time while no daemon runs.
   const sandbox = await start("web", "alone", 0);
   await Promise.all(pair.nodes.map((node) => node.kill()));
   expect(await fetchSandbox(sandbox, "/unread")).toBe(UNREAD);

@@ -46,14 +46,13 @@ async function losePacks(): Promise<void> {
   await node.start();
 }
 
-it("gives a child's guest a damaged chunk from the registry of its base", async () => {
+it("repairs a damaged chunk from its source, and refuses what needs a chunk that no source has", async () => {
   damage(node, base);
   await runTask(node, base, "child");
   await node.says("a damaged artifact was repaired from an image's source");
   for (const id of ["child", baseId]) await awaitState(node, id, undefined);
-});
 
-it("refuses each kind of start while no source has the chunk, until a pull repairs it", async () => {
+  // Each kind of start is refused while no source has the chunk, until a pull repairs it.
   const other = pushTask(registry, "other", MIB);
   const otherId = await pull(node, other);
   await cli(node, "run --name stopped child sleep 0");
@@ -84,9 +83,8 @@ it("refuses each kind of start while no source has the chunk, until a pull repai
   await awaitState(node, "child", undefined);
   await cli(node, "sandbox resume paused");
   await cli(node, "rm -f stopped paused running");
-});
 
-it("fails the first start of a built image whose packs are lost, and runs no step again", async () => {
+  // The first start of a built image whose packs are lost fails, and runs no step again.
   const { job_id, template_id } = await node.get("/v1/templates/child");
   await losePacks();
   const { stderr } = await node.cli(["sandbox", "run", "child"]);
@@ -97,9 +95,8 @@ it("fails the first start of a built image whose packs are lost, and runs no ste
   );
   await runTask(node, base);
   expect(await node.get("/v1/templates/child")).toMatchObject({ job_id, image_state: "damaged" });
-});
 
-it("finds missing chunks in a pull, before a guest has missed them", async () => {
+  // A pull finds missing chunks before a guest has missed them.
   await cli(node, "tpl delete child");
   await losePacks();
   registry.seen.length = 0;
@@ -107,9 +104,8 @@ it("finds missing chunks in a pull, before a guest has missed them", async () =>
   expect(registry.seen.some(({ path }) => path.endsWith(base.layer))).toBe(true);
   registry.blobs.clear();
   await runTask(node, base);
-});
 
-it("ends a start and a read that find the damage only after they have begun", async () => {
+  // A start and a read end if they find the damage only after they have begun.
   await cli(node, "run --name late", base.image, "sleep", "0");
   await losePacks();
   const [start, read] = await Promise.all([

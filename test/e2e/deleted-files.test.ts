@@ -180,7 +180,11 @@ describe("with a second node", () => {
       return (body["items"] as Row[] | undefined)?.filter(({ healthy }) => healthy).length === 2;
     });
   });
-  afterAll(() => member.remove());
+  afterEach(() => admin(0, "POST", "/v1/nodes/b/drain", { drained: false }));
+  afterAll(async () => {
+    await member.cli(["cluster", "leave", "--accept-data-loss"]);
+    await member.remove();
+  });
 
   /** Resolves when the other node holds the checkpoint of the stopped sandbox. */
   async function stopWithJunk(project: string, node: string) {

@@ -1,7 +1,7 @@
 /** What counts for a project's disk quota and a node's reserve, with real guests. */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeAll, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { StorageList } from "../../src/domain/index.ts";
 import { operate } from "../support/customers.ts";
@@ -27,17 +27,11 @@ const SLOW = { timeout: scaled(120_000) };
 
 useSmallDiskNode();
 
-// The first test needs a sandbox that was stopped for its quota.
-beforeAll(async () => {
-  const acme = await customer("acme", 4);
-  const big = await acme.run({ name: "big" });
+test("the owner of a stopped sandbox starts it, and frees the quota", async () => {
+  const big = await (await customer("acme", 4)).run({ name: "big" });
   await exec(big, `echo kept >/note; ${writeAndWait("/big", 48)}`);
   await untilStopped(big);
   await waitFor("the disk's report", async () => (await operate(daemon, "storage")).includes(big));
-});
-
-test("the owner of a stopped sandbox starts it, and frees the quota", async () => {
-  const { sandbox_id: big } = await get(encodeURIComponent("acme/big"));
   expect((await exec(big, "true")).stderr).toContain("beyond the disk quota");
   expect((await daemon.cli(["doctor"])).stdout).toMatch(/disk .*by project: acme/);
   await operate(daemon, `start ${big}`);
@@ -208,6 +202,7 @@ test("checkpoints count, and a sandbox says when its project has no room for one
     await operate(daemon, `rm -f ${id}`);
     expect((await quota()).used.disk_bytes).toBe(0);
   } finally {
+    await member.cli(["cluster", "leave", "--accept-data-loss"]);
     await member.remove();
   }
 });

@@ -181,7 +181,10 @@ it("a guest that a dead daemon has left frozen continues under the next one", as
 
 it("a waiting sandbox that is moved continues on the other node, with its client", async () => {
   const other = await startMember(daemon, "b");
-  onTestFinished(() => other.remove());
+  onTestFinished(async () => {
+    await other.cli(["cluster", "leave", "--accept-data-loss"]);
+    await other.remove();
+  });
   await cli(daemon, "cluster drain b");
   const { output } = await startGrowing("hungry");
   const late = sh("hungry", "echo late");

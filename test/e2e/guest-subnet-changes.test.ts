@@ -48,110 +48,86 @@ const readReplica = async () => {
   return (replicas as { node_id: string }[]).find(({ node_id }) => node_id === "a");
 };
 
-it(
-  "saved and running guests keep their range, and those that boot get the new one",
-  async () => {
-    for (const name of ["running", "paused", "stopped"])
-      await cli(a, `sandbox run web --name ${name}`);
-    await cli(a, "snapshot create running --name before");
-    await cli(a, "sandbox pause paused");
-    await cli(a, "sandbox stop stopped");
-    await restart(SUBNET);
-    await cli(a, "sandbox resume paused");
-    await cli(a, "sandbox start stopped");
-    await cli(a, "sandbox run before --name restored");
-    for (const name of ["running", "paused", "restored"]) await expectRange(name, OLD);
-    await expectRange("stopped", NEW);
-    await cli(a, "sandbox delete paused stopped restored");
-  },
-  scaled(120_000),
-);
+it("guests keep the range with which they have booted, through each change of the setting", async () => {
+  for (const name of ["running", "paused", "stopped"])
+    await cli(a, `sandbox run web --name ${name}`);
+  await cli(a, "snapshot create running --name before");
+  await cli(a, "sandbox pause paused");
+  await cli(a, "sandbox stop stopped");
+  await restart(SUBNET);
+  await cli(a, "sandbox resume paused");
+  await cli(a, "sandbox start stopped");
+  await cli(a, "sandbox run before --name restored");
+  for (const name of ["running", "paused", "restored"]) await expectRange(name, OLD);
+  await expectRange("stopped", NEW);
+  await cli(a, "sandbox delete paused stopped restored");
 
-it(
-  "the template is booted again, and its sandboxes answer at their ports",
-  async () => {
-    await expect.poll(readReplica, POLL).toMatchObject({
-      compat_status: "OK",
-      versions_extra: { guest_subnet: SUBNET },
+  // The template is booted again, and its sandboxes answer at their ports.
+  await expect.poll(readReplica, POLL).toMatchObject({
+    compat_status: "OK",
+    versions_extra: { guest_subnet: SUBNET },
+  });
+  await cli(a, "sandbox run web --name fresh");
+  await expectRange("fresh", NEW);
+  const { ports } = await a.get("/v1/sandboxes/fresh");
+  const { port } = (ports as Record<string, { port: number }>)["8080"]!;
+  expect(lab.run(`curl -s -o /dev/null -w %{http_code} http://127.0.0.1:${port}/health`)).toBe(
+    "200",
+  );
+
+  // Containers show the range, and have published ports, host-gateway and networks.
+  user.start = async (line, ...last) =>
+    startCli(await buildExecutable(), ["--data-dir", a.dataDir, ...line.split(" "), ...last], {
+      env: user.env,
     });
-    await cli(a, "sandbox run web --name fresh");
-    await expectRange("fresh", NEW);
-    const { ports } = await a.get("/v1/sandboxes/fresh");
-    const { port } = (ports as Record<string, { port: number }>)["8080"]!;
-    expect(lab.run(`curl -s -o /dev/null -w %{http_code} http://127.0.0.1:${port}/health`)).toBe(
-      "200",
-    );
-  },
-  scaled(120_000),
-);
+  await Promise.all([user.startApi(), writeArchive(user.dir)]);
+  const { docker } = user;
+  await docker("load -i box.tar");
+  await docker(
+    `run -d --name box -m 160m -p 80 --add-host node:host-gateway ${BOX} httpd -vv -f -h /data`,
+  );
+  expect(await docker("inspect -f {{.NetworkSettings.Networks.bridge.IPAddress}} box")).toBe(
+    `${NEW}.15`,
+  );
+  expect(await docker("exec box busybox wget -qO- node")).toBe("127.0.0.1");
+  const [address] = (await docker("port box 80")).split("\n");
+  await expect
+    .poll(async () => (await fetch(`http://${address}`)).text(), POLL)
+    .toContain("from the image");
+  expect((await user.attempt("logs box")).stderr).toContain(`${NEW}.1]`);
 
-it(
-  "containers show the range, and have published ports, host-gateway and networks",
-  async () => {
-    user.start = async (line, ...last) =>
-      startCli(await buildExecutable(), ["--data-dir", a.dataDir, ...line.split(" "), ...last], {
-        env: user.env,
-      });
-    await Promise.all([user.startApi(), writeArchive(user.dir)]);
-    const { docker } = user;
-    await docker("load -i box.tar");
-    await docker(
-      `run -d --name box -m 160m -p 80 --add-host node:host-gateway ${BOX} httpd -vv -f -h /data`,
-    );
-    expect(await docker("inspect -f {{.NetworkSettings.Networks.bridge.IPAddress}} box")).toBe(
-      `${NEW}.15`,
-    );
-    expect(await docker("exec box busybox wget -qO- node")).toBe("127.0.0.1");
-    const [address] = (await docker("port box 80")).split("\n");
-    await expect
-      .poll(async () => (await fetch(`http://${address}`)).text(), POLL)
-      .toContain("from the image");
-    expect((await user.attempt("logs box")).stderr).toContain(`${NEW}.1]`);
+  await docker("network create --subnet 172.31.0.0/16 wide");
+  await user.expectFailure("network connect wide box", 1, `overlaps ${SUBNET}`);
+  await docker("rm -f box");
+  await docker("network create --subnet 10.77.0.0/24 shop");
+  const script = "busybox hostname -i; busybox wget -qO- a.test; busybox ip route";
+  expect(await docker(`run --rm -m 160m --network shop ${BOX} sh -c`, script)).toMatch(
+    new RegExp(`^10.77.0.2\n11.0.0.1\ndefault via ${NEW}.2 (?![^]*10\\.0\\.2\\.)`),
+  );
 
-    await docker("network create --subnet 172.31.0.0/16 wide");
-    await user.expectFailure("network connect wide box", 1, `overlaps ${SUBNET}`);
-    await docker("rm -f box");
-    await docker("network create --subnet 10.77.0.0/24 shop");
-    const script = "busybox hostname -i; busybox wget -qO- a.test; busybox ip route";
-    expect(await docker(`run --rm -m 160m --network shop ${BOX} sh -c`, script)).toMatch(
-      new RegExp(`^10.77.0.2\n11.0.0.1\ndefault via ${NEW}.2 (?![^]*10\\.0\\.2\\.)`),
-    );
-  },
-  scaled(120_000),
-);
+  // Guests keep their range in forks, and on a node with another.
+  b = await startMember(a, "b", { namespace: lab.namespace, env: ALLOWED });
+  await cli(a, "snapshot create fresh --name after");
+  const copy = await cli(a, "sandbox fork fresh");
+  await expectRange(copy, NEW);
+  await cli(a, `sandbox delete ${copy}`);
+  await cli(a, "sandbox move fresh b");
+  await expectRange("fresh", NEW, b);
+  await cli(a, "snapshot deliver after --node b");
+  await cli(a, "sandbox run after --name delivered --node b");
+  await expectRange("delivered", NEW, b);
+  await b.kill();
+  await b.start();
+  await cli(b, "sandbox egress fresh --http", "allow GET other.test");
+  await expectRange("fresh", NEW, b);
+  await cli(b, "sandbox delete fresh delivered");
 
-it(
-  "guests keep their range in forks, and on a node with another",
-  async () => {
-    b = await startMember(a, "b", { namespace: lab.namespace, env: ALLOWED });
-    await cli(a, "snapshot create fresh --name after");
-    const copy = await cli(a, "sandbox fork fresh");
-    await expectRange(copy, NEW);
-    await cli(a, `sandbox delete ${copy}`);
-    await cli(a, "sandbox move fresh b");
-    await expectRange("fresh", NEW, b);
-    await cli(a, "snapshot deliver after --node b");
-    await cli(a, "sandbox run after --name delivered --node b");
-    await expectRange("delivered", NEW, b);
-    await b.kill();
-    await b.start();
-    await cli(b, "sandbox egress fresh --http", "allow GET other.test");
-    await expectRange("fresh", NEW, b);
-    await cli(b, "sandbox delete fresh delivered");
-  },
-  scaled(180_000),
-);
-
-it(
-  "going back to the default leaves snapshots usable",
-  async () => {
-    await restart("10.0.2.0/24");
-    await cli(a, "sandbox run web --name again --node a");
-    await cli(a, "sandbox run after --name kept --node a");
-    await expectRange("again", OLD);
-    await expectRange("kept", NEW);
-    await expectRange("running", OLD);
-    expect((await tryCli(a, "compat matrix")).stdout).not.toContain("stale_snapshots");
-  },
-  scaled(120_000),
-);
+  // Going back to the default leaves snapshots usable.
+  await restart("10.0.2.0/24");
+  await cli(a, "sandbox run web --name again --node a");
+  await cli(a, "sandbox run after --name kept --node a");
+  await expectRange("again", OLD);
+  await expectRange("kept", NEW);
+  await expectRange("running", OLD);
+  expect((await tryCli(a, "compat matrix")).stdout).not.toContain("stale_snapshots");
+});

@@ -1,5 +1,5 @@
 /** A node gets another `guest_subnet` than the one with which its template was booted. */
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import type { TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
@@ -42,6 +42,9 @@ it("a guest reaches real servers in 10.0.2.0/24, and its host and names in its o
 it("QEMU's connections have keepalive", () => expectKeepalive("10.0.2.51", "qemu"));
 
 it("the proxy reaches the same servers, and its connections have keepalive", async () => {
+  onTestFinished(async () => {
+    await cli(daemon, "sandbox egress one --clear");
+  });
   await cli(daemon, "sandbox egress one --http", "allow GET other.test");
   expect(await reach(daemon, "one", ...DIALLED)).toEqual(REACHED);
   await expectKeepalive("10.0.2.52", "(node|templatecenter|MainThread)");
@@ -55,6 +58,7 @@ it("doctor warns while the host has a route or an address in the range", async (
     ["addr add 172.31.254.9/32 dev lo", "the address 172.31.254.9 on lo"],
   ]) {
     lab.run(`ip ${command}`);
+    onTestFinished(() => void lab.run(`ip ${command!.replace(" add ", " del ")}`));
     await expect
       .poll(diagnose, { timeout: scaled(30_000), interval: 1_000 })
       .toContain(`guests cannot reach ${SUBNET}, their own range, but this host has ${said}`);

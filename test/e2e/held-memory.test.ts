@@ -91,6 +91,10 @@ it("held pages outlast the recovery from a running guest's checkpoint", async ()
     await expect.poll(readCheckpoint, POLL).not.toBe(before);
   }
   await b.killAll();
+  onTestFinished(async () => {
+    await b.start();
+    await expect.poll(() => a.get("/v1/nodes/b"), POLL).toMatchObject({ healthy: true });
+  });
   await expect.poll(() => cli("sandbox recover durable --accept-data-loss"), POLL).toBeDefined();
   await cli("resume durable");
   expect(await check("durable")).toContain("intact");

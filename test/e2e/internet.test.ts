@@ -6,7 +6,7 @@ import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { runCli, waitFor, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { buildExecutable } from "../support/build.ts";
@@ -169,6 +169,11 @@ it("a filter that has ended is replaced", async () => {
 });
 
 it("another mode applies to running sandboxes after a restart", async () => {
+  onTestFinished(async () => {
+    delete env["TEMPLATECENTER_GUEST_NETWORK"];
+    await daemon.stop();
+    await daemon.start();
+  });
   env["TEMPLATECENTER_GUEST_NETWORK"] = "open";
   await daemon.kill();
   await daemon.start();

@@ -66,7 +66,7 @@ const found = (on = daemon) => on.get("/v1/sandboxes/sb-one");
 const isAsBefore = () => ({ status: "RUNNING", pid: sandbox["pid"], ports: sandbox["ports"] });
 
 describe("a sandbox keeps running when the daemon starts", () => {
-  it("while QEMU is missing, which is used again when it returns", async () => {
+  it("while QEMU is missing or does not respond, and with another driver", async () => {
     await removeQemu();
     await restart();
     expect(await found()).toMatchObject(isAsBefore());
@@ -89,9 +89,8 @@ describe("a sandbox keeps running when the daemon starts", () => {
     await run("sb-two");
     await daemon.request("DELETE", "/v1/sandboxes/sb-two");
     expect(await found()).toMatchObject(isAsBefore());
-  });
 
-  it("while its QEMU does not respond", async () => {
+    // The next daemon finds a QEMU that does not respond.
     const pid = Number(sandbox["pid"]);
     process.kill(pid, "SIGSTOP");
     await restart();
@@ -99,20 +98,19 @@ describe("a sandbox keeps running when the daemon starts", () => {
     expect(await found()).toMatchObject({ ...isAsBefore(), note });
     expect((await daemon.cli(["sandbox", "list"])).stdout).toContain(note);
     expect((await daemon.cli(["sandbox", "info", "sb-one"])).stdout).toContain(`note: ${note}\n`);
-    const refused = await daemon.request("POST", "/v1/sandboxes/sb-one/snapshots", {});
-    expect(JSON.stringify(refused.body)).toContain(note);
+    const snapshot = await daemon.request("POST", "/v1/sandboxes/sb-one/snapshots", {});
+    expect(JSON.stringify(snapshot.body)).toContain(note);
     process.kill(pid, "SIGCONT");
     await waitFor("the note to go", async () => (await found())["note"] === undefined);
     expect(await fetchSandbox(sandbox, "/health")).toContain("ok");
-  });
 
-  it("with another driver, which can also end it", async () => {
+    // Another driver keeps the sandbox, and can also end it.
     const { dataDir } = daemon;
     await daemon.kill();
     const other = await TestDaemon.make("rootfs", LONE, { dataDir });
     await other.start();
-    const note = expect.stringContaining("the qemu driver started it");
-    expect(await found(other)).toMatchObject({ ...isAsBefore(), note });
+    const foreignNote = expect.stringContaining("the qemu driver started it");
+    expect(await found(other)).toMatchObject({ ...isAsBefore(), note: foreignNote });
     expect(await fetchSandbox(sandbox, "/health")).toContain("ok");
     await waitFor("the other driver's replica, which needs the image as a file", async () => {
       const [replica] = await other.items(`/v1/templates/${templateId}/replicas`);

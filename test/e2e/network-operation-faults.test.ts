@@ -1,5 +1,5 @@
 /** Operations on a network whose members are on several nodes, while nodes and clients are lost. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { processesBelow, waitFor, type TestDaemon } from "../support/daemon.ts";
 import { cli, startWebCluster } from "../support/web-cluster.ts";
 import {
@@ -37,7 +37,10 @@ async function restart(node: TestDaemon): Promise<void> {
 beforeAll(async () => {
   [a, b, c] = await startWebCluster();
   await cli(a, "tpl redo web --node b --node c --wait");
-  await startNetwork(a, { one: { node: "a" }, two: { node: "b", durable: true } });
+});
+beforeEach(async () => {
+  if ((await listNetworks(a)).length === 0)
+    await startNetwork(a, { one: { node: "a" }, two: { node: "b", durable: true } });
 });
 afterAll(() => Promise.all([a, b, c].map((one) => one.remove())));
 
@@ -130,7 +133,7 @@ test("a sandbox's fork whose daemon is killed leaves no copy and no process", as
   await expectPackets(a, "one", "two");
 });
 
-test("a resume continues a durable member of a lost node", async () => {
+test("a resume continues a durable member of a lost node, and others complete a lost node's deletion", async () => {
   expect(await send(a, "pause")).toEqual({});
   expect(await readStates(a)).toBe(PAUSED);
   await b.killAll();
@@ -138,9 +141,8 @@ test("a resume continues a durable member of a lost node", async () => {
   expect(await a.get("/v1/sandboxes/two")).toMatchObject({ status: "RUNNING", recovered: {} });
   await expectPackets(a, "one", "two");
   await restart(b);
-});
 
-test("other nodes complete the deletion of a node that does not return", async () => {
+  // The node that deletes the network dies.
   // A deletion waits for the member's fork.
   const thaw = await freeze(a, "one");
   const forking = a.request("POST", "/v1/sandboxes/one/fork", {});
@@ -152,4 +154,6 @@ test("other nodes complete the deletion of a node that does not return", async (
   await forking;
   await waitFor("the network to go", async () => (await listNetworks(a)).length === 0);
   expect(await readStates(a)).not.toMatch(/one|two/);
+  await restart(b);
+  for (const { sandbox_id } of await listSandboxes(a)) await cli(a, `rm -f ${sandbox_id}`);
 });

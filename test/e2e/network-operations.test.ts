@@ -1,5 +1,5 @@
 /** Operations on a whole network of one node end whole or undone. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import {
@@ -17,7 +17,9 @@ let node: TestDaemon;
 
 beforeAll(async () => {
   ({ daemon: node } = await startWebDaemon());
-  await startNetwork(node, { one: {}, two: {} });
+});
+beforeEach(async () => {
+  if ((await listNetworks(node)).length === 0) await startNetwork(node, { one: {}, two: {} });
 });
 afterAll(() => node.remove());
 

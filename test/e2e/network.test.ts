@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { waitFor, type TestDaemon, type Row } from "../support/daemon.ts";
 import { guestAssets } from "../support/guest.ts";
@@ -39,6 +39,7 @@ beforeAll(async () => {
   expect(ended).toMatchObject({ status: "READY" });
   expect(ended).not.toHaveProperty("warning");
   ({ template_id } = job);
+  expect((await run("two", { network: { replace: true } })).status).toBe(201);
 });
 afterAll(async () => {
   await daemon.remove();
@@ -63,16 +64,14 @@ async function reaches(id: string, port = (server.address() as AddressInfo).port
   return text.includes(Buffer.from("reached").toString("base64"));
 }
 
-it("a sandbox has its template's rules, or its own, and they survive a restart", async () => {
+it("a sandbox has its template's rules or its own, also after a restart, a change and a rollback", async () => {
   expect((await run("one")).body).toMatchObject({ network: closed });
-  expect((await run("two", { network: { replace: true } })).status).toBe(201);
+
   expect([await reaches("one"), await reaches("two")]).toEqual([false, true]);
   await daemon.kill();
   await daemon.start();
   expect([await reaches("one"), await reaches("two")]).toEqual([false, true]);
-});
 
-it("the rules of a running sandbox can be removed and changed, and hold after a rollback", async () => {
   const put = (network: Row) => daemon.request("PUT", "/v1/sandboxes/one/network", network);
   expect(await put({})).toMatchObject({ status: 200, body: { sandbox_id: "one", network: {} } });
   expect(await reaches("one")).toBe(true);
@@ -117,7 +116,8 @@ it("what a sandbox would get is shown without starting one", async () => {
 });
 
 it("a guest does not reach another sandbox's host port, and its log says why", async () => {
-  const port = await hostPort(daemon, "one");
+  await run("neighbour");
+  const port = await hostPort(daemon, "neighbour");
   expect((await fetch(`http://127.0.0.1:${port}/`)).status).toBe(200);
   expect([await reaches("two"), await reaches("two", port)]).toEqual([true, false]);
   await waitFor("the refusal in the log", async () => {
@@ -142,6 +142,10 @@ it("the role use narrows its template's rules and never lifts them", async () =>
     return { authorization: `Bearer ${String(body["token"])}` };
   };
   admin = await bearer({ name: "root", role: "admin" });
+  onTestFinished(async () => {
+    await daemon.cli(["token", "reset"]);
+    admin = {};
+  });
   const user = await bearer({ name: "user", role: "use", templates: ["*"] });
   const start = (sandbox_id: string, network: Row, from = template_id) =>
     send(user, "POST", "/v1/sandboxes", { template_id: from, sandbox_id, network });

@@ -98,6 +98,8 @@ it("restarts a sandbox by its policy, with what it had synced and with its deadl
   expect(await daemon.get("/v1/sandboxes/scratch?all=true")).not.toMatchObject({
     status: "RUNNING",
   });
+  for (const { sandbox_id } of await daemon.items("/v1/sandboxes?all=true"))
+    await cli(daemon, `rm -f ${String(sandbox_id)}`);
 });
 
 it.each([

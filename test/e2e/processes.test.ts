@@ -8,7 +8,7 @@ import {
   readlinkSync,
 } from "node:fs";
 import { join } from "node:path";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { declareProcessTests } from "./process-cases.ts";
 import { a, b, cli, dir, fetchPort, run, useSandboxPair } from "./setup/sandbox-pair.ts";
@@ -110,8 +110,13 @@ it("a sandbox with a malformed name is unknown", async () => {
   expect((await a.request("GET", "/v1/sandboxes/%zz")).status).toBe(404);
 });
 
-// The last one, because from its first token on, requests over TCP need one.
 it("a token for running sandboxes works at any node, but only in its own sandboxes", async () => {
+  // While a token exists, requests over TCP need one.
+  onTestFinished(async () => {
+    await a.cli(["token", "reset"]);
+    const path = "/v1/sandboxes/one/files?path=/etc/passwd";
+    await waitFor("the other node to forget the token", async () => (await fetch(b.url + path)).ok);
+  });
   const [one] = await a.items("/v1/sandboxes");
   const made = await a.request("POST", "/v1/tokens", { role: "use", name: "sdk" });
   const headers = {

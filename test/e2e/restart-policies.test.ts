@@ -7,7 +7,7 @@ import { cutPower, daemon, get, until, usePowerCutHost } from "./setup/power-cut
 
 usePowerCutHost();
 
-// The first test needs a sandbox that has booted from its disk after a power cut.
+// A sandbox that has booted from its disk after a power cut.
 beforeAll(async () => {
   await cli(daemon, "sandbox run web --id service --restart on-failure --timeout 1h");
   await runShell(daemon, "service", "echo synced > /note; busybox sync");

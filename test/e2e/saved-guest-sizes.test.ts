@@ -10,15 +10,14 @@ let node: TestDaemon;
 beforeAll(async () => void ({ daemon: node } = await startWebDaemon()));
 afterAll(() => node.remove());
 
-it("a further template boots no kernel, and stores none", async () => {
+it("a further template boots and stores no kernel, and its guests have their own identity", async () => {
   let log = "";
   expect(await grownMib(node, async () => (log = await makeWeb(node, "other")))).toBeLessThan(20);
   expect(log).toContain("starting on the base snapshot");
   expect(log).not.toMatch(/booting|is booted/);
   expect(await cli(node, "run -q --rm other wget -qO- localhost:8080")).toContain("hello");
-});
 
-it("the guests of one base have their own entropy, identity and clock", async () => {
+  // The guests of one base have their own entropy, identity and clock.
   const script = `busybox head -c 16 /dev/urandom | busybox md5sum
     busybox cat /proc/sys/kernel/random/boot_id /etc/machine-id; busybox hostname`;
   const values = [];

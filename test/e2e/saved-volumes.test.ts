@@ -49,7 +49,7 @@ beforeAll(async () => {
   await write("db", "later");
 });
 
-test("a rollback restores the volumes, which keep their names and sizes", async () => {
+test("the volumes follow rollbacks, boots, deliveries, backups and commits", async () => {
   await cli("volume", "resize", "outer", "128MiB");
   await cli("snapshot", "rollback", "db", "first");
   expect(await read("db")).toBe(thrice("saved"));
@@ -60,22 +60,77 @@ test("a rollback restores the volumes, which keep their names and sizes", async 
   await cli("sandbox", "pause", "db");
   await cli("sandbox", "resume", "db");
   expect(await read("db")).toBe(thrice("next"));
-});
 
-test("a rollback is refused while another sandbox needs a volume", async () => {
+  // A rollback is refused while another sandbox needs a volume.
   await cli("run", "-d", "--name", "other", "-v", "outer:/data:share", "web", "sleep", "600");
   const refused = await tryCli(a, "snapshot", "rollback", "db", "first");
   expect(refused.stderr).toContain("a rollback would undo");
   expect(await sh("other", "cat /data/row")).toBe("next\n");
   await cli("rm", "-f", "other");
-});
 
-test("a boot and a snapshot without memory have the volumes' files", async () => {
+  // A boot and a snapshot without memory have the volumes' files.
   expect(await readCopy("first", "--boot")).toBe(thrice("saved"));
   await cli("snapshot", "create", "db", "--name", "files", "--no-memory");
   await write("db", "lost");
   await cli("snapshot", "rollback", "db", "files");
   expect(await read("db")).toBe(thrice("next"));
+
+  // The volumes travel to another node, and in a bundle.
+  await cli("snapshot", "deliver", "first", "--node", "b");
+  expect(await readCopy("first", "--node", "b")).toBe(thrice("saved"));
+  const bundle = join(b.dataDir, "files.bundle");
+  await cli("snapshot", "export", "files", "--output", bundle);
+  // The sandbox's memory is based on the snapshot.
+  await cli("snapshot", "rollback", "db", "first");
+  await write("db", "next");
+  await cli("snapshot", "delete", "files");
+  await cli("import", bundle);
+  expect(await readCopy("files")).toBe(thrice("next"));
+
+  // A backup brings the volumes to a new cluster.
+  const backup = join(b.dataDir, "cluster.backup");
+  await cli("backup", backup, "--artifacts", "--no-sandboxes");
+  const fresh = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  onTestFinished(() => fresh.remove());
+  await fresh.start();
+  expect(await tryCli(fresh, "restore", backup)).toMatchObject({ code: 0 });
+  const copy = await tryCli(fresh, "run", "--rm", "first", "sh", "-c", READ_FILES);
+  expect(copy).toMatchObject({ code: 0, stdout: thrice("saved") });
+
+  // A commit continues with volumes, and its root filesystem has their files.
+  await sh("db", "echo memory > /dev/shm/note; chown 70 /data/row");
+  await cli("tpl", "commit", "db", "--name", "filled", "--wait");
+  expect(await cli("run", "--rm", "filled", "cat", "/dev/shm/note")).toBe("memory\n");
+  expect(await readCopy("filled", "--node", "b")).toBe(thrice("next"));
+  await cli("tpl", "redo", "filled", "--wait", "--discard-memory");
+  const script = `cat ${FILES}; stat -c %u /data/row; ls /dev/shm`;
+  expect(await cli("run", "--rm", "filled", "sh", "-c", script)).toBe(`${thrice("next")}70\n`);
+  await expect.poll(countVolumes).toBe(2);
+
+  // A rollback to a snapshot with a damaged volume changes nothing.
+  const id = await takeSnapshot();
+  const dir = join(a.dataDir, "templates", id);
+  const [volume = ""] = (await readdir(dir)).filter((name) => name.startsWith("volume"));
+  await truncate(join(dir, volume, "index.json"));
+  await write("db", "kept");
+  expect((await tryCli(a, "snapshot", "rollback", "db", id)).stderr).toContain("index.json");
+  expect(await read("db")).toBe(thrice("kept"));
+
+  // A sandbox of the snapshot has volumes of its own, also with the role use.
+  onTestFinished(async () => {
+    await cli("token", "reset");
+  });
+  const created = await cli("token", "create", "--json", "--role", "use", "--template", firstId);
+  const call = callsWith([a], String((JSON.parse(created) as Row)["token"]));
+  const started = await call(0, "POST", "/v1/sandboxes", { template_id: firstId, name: "own" });
+  expect(started.status, JSON.stringify(started.body)).toBe(201);
+  expect(await read("own")).toBe(thrice("saved"));
+  expect(await sh("own", "cat /data/late /dev/shm/note")).toBe("unflushed\nmemory\n");
+  await write("own", "changed");
+  await cli("restart", "-t", "0", "own");
+  expect([await read("own"), await read("db")]).toEqual([thrice("changed"), thrice("kept")]);
+  await call(0, "DELETE", "/v1/sandboxes/own");
+  await expect.poll(countVolumes).toBe(2);
 });
 
 test("further volumes must not hide the snapshot's volumes", async () => {
@@ -96,51 +151,6 @@ test("further volumes must not hide the snapshot's volumes", async () => {
   expect((await run("more:/more")).stderr).toContain(":share");
   expect(await run("more:/more:share")).toMatchObject({ code: 0, stdout: "saved\n1\n" });
   await cli("volume", "delete", "more");
-});
-
-test("the volumes travel to another node, and in a bundle", async () => {
-  await cli("snapshot", "deliver", "first", "--node", "b");
-  expect(await readCopy("first", "--node", "b")).toBe(thrice("saved"));
-  const bundle = join(b.dataDir, "files.bundle");
-  await cli("snapshot", "export", "files", "--output", bundle);
-  // The sandbox's memory is based on the snapshot.
-  await cli("snapshot", "rollback", "db", "first");
-  await write("db", "next");
-  await cli("snapshot", "delete", "files");
-  await cli("import", bundle);
-  expect(await readCopy("files")).toBe(thrice("next"));
-});
-
-test("a backup brings the volumes to a new cluster", async () => {
-  const backup = join(b.dataDir, "cluster.backup");
-  await cli("backup", backup, "--artifacts", "--no-sandboxes");
-  const fresh = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  onTestFinished(() => fresh.remove());
-  await fresh.start();
-  expect(await tryCli(fresh, "restore", backup)).toMatchObject({ code: 0 });
-  const copy = await tryCli(fresh, "run", "--rm", "first", "sh", "-c", READ_FILES);
-  expect(copy).toMatchObject({ code: 0, stdout: thrice("saved") });
-});
-
-test("a commit continues with volumes, and its root filesystem has their files", async () => {
-  await sh("db", "echo memory > /dev/shm/note; chown 70 /data/row");
-  await cli("tpl", "commit", "db", "--name", "filled", "--wait");
-  expect(await cli("run", "--rm", "filled", "cat", "/dev/shm/note")).toBe("memory\n");
-  expect(await readCopy("filled", "--node", "b")).toBe(thrice("next"));
-  await cli("tpl", "redo", "filled", "--wait", "--discard-memory");
-  const script = `cat ${FILES}; stat -c %u /data/row; ls /dev/shm`;
-  expect(await cli("run", "--rm", "filled", "sh", "-c", script)).toBe(`${thrice("next")}70\n`);
-  await expect.poll(countVolumes).toBe(2);
-});
-
-test("a rollback to a snapshot with a damaged volume changes nothing", async () => {
-  const id = await takeSnapshot();
-  const dir = join(a.dataDir, "templates", id);
-  const [volume = ""] = (await readdir(dir)).filter((name) => name.startsWith("volume"));
-  await truncate(join(dir, volume, "index.json"));
-  await write("db", "kept");
-  expect((await tryCli(a, "snapshot", "rollback", "db", id)).stderr).toContain("index.json");
-  expect(await read("db")).toBe(thrice("kept"));
 });
 
 const indexOf = (volume: string) => join(a.dataDir, "volumes", `${volume}.ext4.layers/index.json`);
@@ -198,19 +208,4 @@ test("a daemon's crash between two volumes leaves the sandbox stopped, with all 
   await rollback;
   expect(await getSandbox("crashed")).toMatchObject({ status: "STOPPED", stop_requested: true });
   await startAndRollBack("crashed");
-});
-
-// This test comes last, because from the first token on all requests need a token.
-test("a sandbox of the snapshot has volumes of its own, also with the role use", async () => {
-  const created = await cli("token", "create", "--json", "--role", "use", "--template", firstId);
-  const call = callsWith([a], String((JSON.parse(created) as Row)["token"]));
-  const started = await call(0, "POST", "/v1/sandboxes", { template_id: firstId, name: "own" });
-  expect(started.status, JSON.stringify(started.body)).toBe(201);
-  expect(await read("own")).toBe(thrice("saved"));
-  expect(await sh("own", "cat /data/late /dev/shm/note")).toBe("unflushed\nmemory\n");
-  await write("own", "changed");
-  await cli("restart", "-t", "0", "own");
-  expect([await read("own"), await read("db")]).toEqual([thrice("changed"), thrice("kept")]);
-  await call(0, "DELETE", "/v1/sandboxes/own");
-  await expect.poll(countVolumes).toBe(2);
 });

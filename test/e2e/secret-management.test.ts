@@ -23,7 +23,7 @@ useSecretNode();
 beforeAll(async () => {
   await cli(daemon, "project create acme");
   await daemon.request("PUT", "/v1/templates/web/sharing", { shared: true });
-  // The first test needs a resumed sandbox with a secret, and a denied request in its list.
+  // A resumed sandbox with a secret, and a denied request in its list.
   await attempt(`secret create api-key --host ${web.host}`, [], VALUE);
   await cli(
     daemon,
@@ -96,6 +96,8 @@ test("the role use chooses no host for a secret, and another owner has another a
     ["acme/two", "three"].map((name) => cli(daemon, `exec ${name} cat /dev/.trust/extra.pem`)),
   );
   expect(first).not.toBe(second);
+  await cli(daemon, "rm -f acme/two three");
+  for (const name of ["unbound", "bound"]) await cli(daemon, `secret rm acme/${name}`);
 });
 
 test("E2B's SDK reads and writes a volume's files, with a sandbox and without", async () => {

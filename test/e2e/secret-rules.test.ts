@@ -36,10 +36,12 @@ beforeAll(async () => {
     idle: true,
     egress: { secrets: [{ name: "KEY" }] },
   });
+  await attempt(`secret create KEY --host ${web.host}`, [], VALUE);
+  await cli(daemon, "sandbox run web --name foreign --secret KEY");
 });
 afterAll(() => other.remove());
 
-test("the role use escapes a secret's rules neither by a fork, a header nor a snapshot", async () => {
+test("a secret's rules bind the role use, on every node and through simultaneous changes", async () => {
   await expect(
     user.getSecret("KEY").then((one) => one.update({ rules: [] })),
   ).rejects.toMatchObject({
@@ -60,9 +62,8 @@ test("the role use escapes a secret's rules neither by a fork, a header nor a sn
     expect(await request(sandbox, "/second.git/a")).toContain(DENIED);
   expect(web.seen.map(({ url }) => url)).toEqual(["/first.git/a"]);
   await Promise.all([fork.delete(), copy.delete()]);
-});
 
-test("new rules reach another node, and neither they nor a simultaneous value are lost", async () => {
+  // New rules reach another node, and neither they nor a simultaneous value are lost.
   await cli(daemon, "sandbox move acme/agent b");
   await Promise.all([
     secret.update({ rules: ["deny */first.git/*"], replace_rules: true }),
@@ -88,11 +89,9 @@ test("new rules reach another node, and neither they nor a simultaneous value ar
   await waitFor("the kept value", async () =>
     (await request(agent, "/first.git/a")).includes("got second"),
   );
-});
 
-test("a secret lists its project's sandboxes of all nodes, also those that name it in a header", async () => {
-  await attempt(`secret create KEY --host ${web.host}`, [], VALUE);
-  await cli(daemon, "sandbox run web --name foreign --secret KEY");
+  // A secret lists its project's sandboxes of all nodes, also those that name it in a header.
+
   await agent.changeEgress({ add_rules: [`allow ${web.host}/key X-Key: \${secrets.key}`] });
   expect(await secret.listSandboxes()).toMatchObject({
     items: [{ name: "agent", node_id: "b", variables: ["KEY"], in_header: true }],
@@ -100,9 +99,8 @@ test("a secret lists its project's sandboxes of all nodes, also those that name 
   expect(JSON.parse(await attempt("secret info KEY --json"))).toMatchObject({
     sandboxes: [{ name: "foreign", in_header: false }],
   });
-});
 
-test("simultaneous additions keep each other and the headers, and removals are named", async () => {
+  // Simultaneous additions keep each other and the headers, and removals are named.
   const denials = ["a", "b", "c", "d"].map((name) => `deny ${web.host}/${name}`);
   await Promise.all(
     denials.map((rule) =>

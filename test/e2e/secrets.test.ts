@@ -7,7 +7,7 @@ import { attempt, daemon, keyRequest, sh, useSecretNode, web } from "./setup/sec
 
 useSecretNode();
 
-test("a sandbox uses a secret that no memory, disk, log or backup has", async () => {
+test("a sandbox uses a secret within its rules, and no memory, disk, log or backup has the value", async () => {
   expect(await attempt("sandbox run web --secret api-key")).toContain("secret api-key not found");
   expect(await attempt(`secret create api-key --host ${web.host}`, [], `${VALUE}\r\n`)).toBe(
     "api-key",
@@ -33,9 +33,8 @@ test("a sandbox uses a secret that no memory, disk, log or backup has", async ()
     expect(await cli(daemon, line)).not.toContain(VALUE);
   expect(daemon.output).not.toContain(VALUE);
   await cli(daemon, "sandbox resume one");
-});
 
-test("a secret's rules hold in a sandbox whose own rules allow everything", async () => {
+  // A secret's rules hold in a sandbox whose own rules allow everything.
   const { host } = web;
   const request = (path: string) => sh(requestFromGuest(web.port, "Authorization: $API_KEY", path));
   await attempt("secret update api-key --http", [`deny ${host}/*/billing`]);

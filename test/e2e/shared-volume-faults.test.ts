@@ -1,5 +1,5 @@
 /** Shared volumes with other nodes, pauses, restarts of the daemon, and competing starts. */
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import {
   api,
@@ -213,6 +213,10 @@ it("serves another node through restarts of both daemons, and follows its last u
 });
 
 it("serves a project's volume to the role use, also on a drained node", async () => {
+  onTestFinished(async () => {
+    await cli("token", "reset");
+    await cli("cluster", "undrain", "a");
+  });
   await cli("project", "create", "team");
   await cli("tpl", "share", "web");
   const createCaller = async (role: "write" | "use") => {

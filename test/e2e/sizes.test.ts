@@ -1,5 +1,5 @@
 /** Sizes of sandboxes through the whole daemon: booted templates, quotas, batches and commits. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { addCustomer, callsWith, operate, refusedBy } from "../support/customers.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
@@ -109,6 +109,9 @@ test("a larger class of machine has memory above the gap at 3 GiB, and a batch h
 });
 
 test("quotas count the size at the start, and what a resize adds", async () => {
+  onTestFinished(async () => {
+    await operate(daemon, "token reset");
+  });
   const made = await post("/v1/tokens", { role: "admin", name: "admin" });
   const admin = callsWith([daemon], String(made.body["token"]));
   await operate(daemon, "tpl share web");
@@ -126,4 +129,5 @@ test("quotas count the size at the start, and what a resize adds", async () => {
   expect((await acme.call(0, "GET", "/v1/projects/acme/quota")).body).toMatchObject({
     used: { cpus: 2, memory_mib: 512 },
   });
+  await operate(daemon, "rm -f acme/one");
 });

@@ -20,7 +20,7 @@ async function listHolders(node: TestDaemon, id: string): Promise<unknown[]> {
 const take = async (node: TestDaemon, options = ""): Promise<Row> =>
   JSON.parse(await cli(node, `snapshot create box --json${options}`)) as Row;
 
-it("copies a snapshot off a node that is emptied, or names it", async () => {
+it("copies a snapshot off a node that is emptied, and replaces the copy of a node that is lost", async () => {
   await cli(a, "sandbox run web --name box --node a");
   const id = String((await take(a))["snapshot_id"]);
   await cli(a, "sandbox delete box");
@@ -35,21 +35,20 @@ it("copies a snapshot off a node that is emptied, or names it", async () => {
   expect(await cli(a, `snapshot copies ${id} 5`)).toMatch(/^nodes: a, b, c$/m);
   expect(await cli(a, `snapshot info ${id}`)).toMatch(/^copies: 5$/m);
   await cli(a, `snapshot delete ${id}`);
-});
 
-it("replaces the copy of a node that is lost with its folder", async () => {
+  // A node is lost with its folder.
   await cli(a, "sandbox run web --name box --node a");
   const script = "echo kept > /dev/shm/note; sleep 9999 >/dev/null 2>&1 &";
   await cli(a, "sandbox exec box -- sh -c", script);
   const taken = await take(b, " --copies 2");
-  const id = String(taken["snapshot_id"]);
+  const keptId = String(taken["snapshot_id"]);
   expect(taken["nodes"]).toEqual(["a", expect.stringMatching(/^[bc]$/)]);
   await cli(a, "sandbox delete box");
   await a.kill();
   await a.remove();
-  await waitFor("a third copy", async () => (await listHolders(b, id)).length === 3);
+  await waitFor("a third copy", async () => (await listHolders(b, keptId)).length === 3);
   const third = (taken["nodes"] as string[]).includes("b") ? c : b;
-  await cli(third, `sandbox run ${id} --name again --node self`);
+  await cli(third, `sandbox run ${keptId} --name again --node self`);
   const check = "cat /dev/shm/note; pidof sleep | wc -w";
   expect(await cli(third, "sandbox exec again -- sh -c", check)).toBe("kept\n1\n");
 });

@@ -94,13 +94,12 @@ describe("a running sandbox", () => {
     expect(deleted).toMatchObject({ status: 200, body: { status: "READY", progress: 100 } });
     expect((await daemon.request("GET", `/v1/snapshots/${id}`)).status).toBe(404);
     await waitFor("its files to go", async () => !(await daemon.names("templates")).includes(id));
-  });
 
-  it("has a snapshot whose origin and size the routes for templates show", async () => {
+    // The routes for templates show a snapshot's origin and size.
     await start(templateId, "sb-three");
-    const id = await snapshot("sb-three");
+    const shownId = await snapshot("sb-three");
     const node = String((await daemon.get("/v1/nodes/self"))["node_id"]);
-    const size = (await daemon.get(`/v1/snapshots/${id}`))["rootfs_size_bytes_at_snapshot"];
+    const size = (await daemon.get(`/v1/snapshots/${shownId}`))["rootfs_size_bytes_at_snapshot"];
     expect(size).toBeGreaterThan(0);
     const fields = {
       origin_node_id: node,
@@ -108,14 +107,16 @@ describe("a running sandbox", () => {
       retain: true,
       rootfs_size_bytes_at_snapshot: size,
     };
-    expect(await daemon.get(`/v1/templates/${id}`)).toMatchObject(fields);
+    expect(await daemon.get(`/v1/templates/${shownId}`)).toMatchObject(fields);
     const listed = await daemon.items("/v1/templates");
-    expect(listed.find((one) => one["template_id"] === id)).toMatchObject(fields);
-    expect((await daemon.cli(["tpl", "info", id])).stdout).toContain(`origin_node_id: ${node}\n`);
+    expect(listed.find((one) => one["template_id"] === shownId)).toMatchObject(fields);
+    expect((await daemon.cli(["tpl", "info", shownId])).stdout).toContain(
+      `origin_node_id: ${node}\n`,
+    );
     const ofImage = await daemon.get(`/v1/templates/${templateId}`);
     expect(Object.keys(fields).filter((field) => field in ofImage)).toEqual([]);
     await daemon.request("DELETE", "/v1/sandboxes/sb-three");
-    expect((await daemon.request("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
+    expect((await daemon.request("DELETE", `/v1/snapshots/${shownId}`)).status).toBe(200);
   });
 
   it("starts from its snapshot even after its template was deleted", async () => {

@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Level } from "level";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterEach, beforeEach, expect, it } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
 
@@ -16,7 +16,7 @@ let templateId = "";
 
 const flags = ["--artifact-grace", "0s", "--orphan-grace", "0s"];
 
-beforeAll(async () => {
+beforeEach(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-kept-"));
   await assembleDemoImage(join(dir, "image"));
   daemon = await TestDaemon.make("rootfs", flags);
@@ -36,7 +36,7 @@ beforeAll(async () => {
   expect(await daemon.request("DELETE", "/v1/sandboxes/sb-1")).toMatchObject({ status: 204 });
 });
 
-afterAll(async () => {
+afterEach(async () => {
   await daemon.kill();
   unmount();
   await daemon.remove();

@@ -33,7 +33,7 @@ const listNames = async (daemon: TestDaemon) =>
     ({ name }) => name,
   );
 
-test("a damaged or cut backup restores nothing, and a whole one counts in its project's quota", async () => {
+test("backups and restores name what is damaged or missing, and change nothing that exists", async () => {
   await cli(a, "project create acme");
   const created = await cli(a, "token create --role write --project acme --json");
   const token = String((JSON.parse(created) as Row)["token"]);
@@ -61,9 +61,8 @@ test("a damaged or cut backup restores nothing, and a whole one counts in its pr
   expect((await restore("whole")).stdout).toContain("volumes: 2\n");
   expect(await cli(fresh, "volume info acme/a.b")).toMatch(/^project: acme$/m);
   expect(await cli(fresh, "project quota acme")).toMatch(/max-disk +16\.0 MiB +32\.0 MiB/);
-});
 
-test("a restore changes no volume that exists, and brings back a deleted one", async () => {
+  // A restore changes no volume that exists, and brings back a deleted one.
   await runWith(fresh, "notes", "echo new > /data/note");
   expect((await restore("whole")).stderr).toContain("keep their present files: acme/a.b, notes");
   await fresh.kill();
@@ -74,20 +73,18 @@ test("a restore changes no volume that exists, and brings back a deleted one", a
   expect((await restore("whole", a)).stdout).toContain("volumes: 1\n");
   await cli(a, "volume copies acme/a.b 2");
   await cli(a, "volume delete acme/a.b");
-});
 
-test("a node that cannot take the volumes names them, and restores the rest", async () => {
+  // A node that cannot take the volumes names them, and restores the rest.
   const plain = await TestDaemon.make("rootfs", ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
   onTestFinished(() => plain.remove());
   await plain.start();
-  const { code, stdout, stderr } = await restore("whole", plain);
-  expect(stdout).toMatch(/^volume acme\/a\.b +.*\n^volume notes /m);
-  expect(stderr).toContain("2 of its volumes could not be created");
-  expect(code).toBe(1);
+  const { code: plainCode, stdout: plainOut, stderr: plainErrors } = await restore("whole", plain);
+  expect(plainOut).toMatch(/^volume acme\/a\.b +.*\n^volume notes /m);
+  expect(plainErrors).toContain("2 of its volumes could not be created");
+  expect(plainCode).toBe(1);
   expect(await cli(plain, "project list")).toContain("acme");
-});
 
-test("a volume that is too large for the format or names missing layers is refused", async () => {
+  // A volume that is too large for the format or names missing layers is refused.
   const volume = { name: "huge", size_bytes: 16 * MIB, created_at: "" };
   const layer = { digest: `sha256:${"0".repeat(64)}`, size_bytes: 2 ** 50, stored_bytes: 0 };
   for (const [layers, where] of [
@@ -107,9 +104,8 @@ test("a volume that is too large for the format or names missing layers is refus
     expect((await restore("huge")).stderr).toContain(`volume.json is invalid at "${where}"`);
   }
   expect(await listNames(fresh)).toEqual(["a.b", "notes"]);
-});
 
-test("backup names the key of secrets, and doctor repairs or reports its missing file", async () => {
+  // Backup names the key of secrets, and doctor repairs or reports its missing file.
   writeFileSync(toFile("value"), "12345678");
   await cli(fresh, `secret create key --host a.test --file ${toFile("value")}`);
   const keys = join(fresh.dataDir, "secret-keys");
@@ -123,17 +119,17 @@ test("backup names the key of secrets, and doctor repairs or reports its missing
     /would lack secret-keys.*Missing: secret-keys/,
   );
   await cli(fresh, `backup ${toFile("plain")} --without-secret-keys`);
-  const { stdout, stderr } = await tryCli(
+  const { stdout: report, stderr: advice } = await tryCli(
     fresh,
     "backup",
     toFile("plain"),
     "--records-only",
     "--json",
   );
-  expect(JSON.parse(stdout)).toMatchObject({
+  expect(JSON.parse(report)).toMatchObject({
     left_out: { key_files: [`secret-keys/${keyId}`], volumes: 2 },
   });
-  expect(stderr).toContain(`keep a copy of secret-keys/${keyId}`);
+  expect(advice).toContain(`keep a copy of secret-keys/${keyId}`);
   const readFinding = async () =>
     /^.*key of secrets.*$/m.exec((await tryCli(fresh, "doctor")).stdout)?.[0];
   expect(await readFinding()).toMatch(/^ok/);
@@ -145,9 +141,8 @@ test("backup names the key of secrets, and doctor repairs or reports its missing
   await fresh.start();
   expect(await readFinding()).toMatch(`no node has secret-keys/${keyId}, so 1 of the secrets`);
   expect((await tryCli(fresh, "doctor")).code).toBe(1);
-});
 
-test("a backup names each volume and sandbox that is damaged or whose node is down, and has the others", async () => {
+  // A backup names each volume and sandbox that is damaged or whose node is down, and has the others.
   await cli(a, "volume create sound --size 16MiB");
   await cli(b, "volume create remote --size 16MiB");
   await cli(a, "tpl redo web --node b --wait");
@@ -164,7 +159,7 @@ test("a backup names each volume and sandbox that is damaged or whose node is do
     .filter((path) => readFileSync(path).length > 3_000_000);
   const file = await open(largest, "r+");
   await file.write("damage", 2_900_000).finally(() => file.close());
-  const token = await createToken(a);
+  const adminToken = await createToken(a);
   await b.kill();
 
   const earlier = readFileSync(toFile("whole"));
@@ -174,7 +169,7 @@ test("a backup names each volume and sandbox that is damaged or whose node is do
   expect(stderr).toMatch(/missing: volume notes of \S+: chunk \d+ .* is damaged/);
   expect(stderr).toContain("missing: volume remote of b: its node does not respond");
   expect(stderr).toMatch(/missing: sandbox far of b: .*does not respond[^]*--allow-incomplete/);
-  expect(await requestBackup(a, token)).toMatch(
+  expect(await requestBackup(a, adminToken)).toMatch(
     /would lack volume remote of b.*sandbox far of b.*X-Backup-Accept-Missing: all/,
   );
   expect(readFileSync(toFile("whole")).equals(earlier)).toBe(true);

@@ -11,7 +11,7 @@ const runIn = async (id: string, line: string) =>
 const isCounting = (file: string) => `awk '$0 != NR { exit 1 } END { exit !NR }' /data/${file}`;
 const READ = `${isCounting("one")} && ${isCounting("two")} && cat /data/note`;
 
-test("another node backs up a running and a stopped sandbox and a commit, and a new node continues them", async () => {
+test("a new node continues the sandboxes and the commit of a backup, and a merge replaces none", async () => {
   const volume = { name: "data", size_bytes: 32 * 1024 ** 2, labels: { team: "red" } };
   expect((await a.request("POST", "/v1/volumes", volume)).status).toBe(201);
   await run("writer", "data:/data");
@@ -55,9 +55,8 @@ test("another node backs up a running and a stopped sandbox and a commit, and a 
   expect(await runIn("ended", "cat /own; echo later > /own")).toBe("kept\n");
   const committed = await tryCli(fresh, "run", "-q", "--rm", "warm", "cat", "/dev/shm/own");
   expect(committed.stdout, committed.stderr).toBe("committed\n");
-});
 
-test("a merge replaces no sandbox, and gives no guest its memory back beside a changed volume", async () => {
+  // A merge replaces no sandbox, and gives no guest its memory back beside a changed volume.
   await tryCli(fresh, "sandbox", "delete", "writer");
   await tryCli(fresh, "volume", "snapshot", "rollback", "data", "monday");
   const { stderr } = await restore();

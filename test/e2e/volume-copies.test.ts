@@ -34,7 +34,7 @@ const awaitHealth = (node: TestDaemon, id: string, healthy: boolean) =>
     async () => (await node.get(`/v1/nodes/${id}`))["healthy"] === healthy,
   );
 
-it("leaves a volume with its writer, until an operator recovers its last snapshot", async () => {
+it("recovers a volume in use only on request, and a free volume by itself", async () => {
   await cli(a, "volume create busy --size 32MiB --node a --copies 2");
   expect(await describe(a, "busy")).toMatchObject({ copies: 2, checkpoint: { is_current: true } });
   await run(a, "writer", "busy:/data");
@@ -62,9 +62,8 @@ it("leaves a volume with its writer, until an operator recovers its last snapsho
   for (const node of [a, b, c]) {
     await waitFor("the copies to go", async () => (await node.names("copies")).length === 0);
   }
-});
 
-it("keeps a volume that is free when its node is lost with its folder", async () => {
+  // A volume is free when its node is lost with its folder.
   await cli(b, "volume create data --size 32MiB --node b");
   await run(b, "filler", "data:/data");
   await shell(b, "filler", "echo first > /data/note");

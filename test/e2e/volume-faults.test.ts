@@ -8,7 +8,7 @@ import { a, b, cli, run, sh, tryCli, useVolumePair } from "./setup/volume-pair.t
 
 useVolumePair();
 
-// The first test kills a node, which must not interrupt the join.
+// A test that kills a node must not interrupt the join.
 beforeAll(async () => {
   await whole([a, b]);
 });
@@ -85,5 +85,6 @@ describe("a volume", () => {
     expect(await readFile(join(a.dataDir, "volumes/bare.ext4.layers/index.json"))).toBeInstanceOf(
       Buffer,
     );
+    await cli("volume", "delete", "bare");
   });
 });

@@ -1,5 +1,5 @@
 /** Volumes and their sandboxes on three daemons with real guests: moves, drains and deletions. */
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { cli, startWebCluster } from "../support/web-cluster.ts";
 
@@ -92,6 +92,11 @@ it("keeps a volume for a sandbox of another node, also while that node is down",
   expect(await remove("kept")).toMatchObject(IN_USE);
 
   await c.kill();
+  onTestFinished(async () => {
+    await c.start();
+    await waitFor("c to be up", async () => (await a.get("/v1/nodes/c"))["healthy"] === true);
+    await cli(a, "sandbox delete far");
+  });
   await waitFor("c to be down", async () => (await a.get("/v1/nodes/c"))["healthy"] === false);
   expect(await a.get("/v1/volumes/kept")).toMatchObject({
     needed_by: [{ sandbox_id: "far", node_id: "c", shared: true, unreachable: true }],

@@ -74,7 +74,7 @@ it("grows a volume that is free, in use or paused, and keeps its files", async (
 const COUNT = `n=0; while :; do n=$((n + 1)); for f in $(seq 10 49); do
   echo $n > /data/next; sync /data/next; mv /data/next /data/count-$f; done; done`;
 
-it("takes snapshots of one moment while a sandbox writes, also over a kill of the daemon", async () => {
+it("takes snapshots of one moment, also over a kill of the daemon, moves them and rolls back", async () => {
   await cli(a, "volume create data --size 512MiB");
   await run("writer", "data:/data");
   await shell(
@@ -105,9 +105,8 @@ it("takes snapshots of one moment while a sandbox writes, also over a kill of th
   expect([counts.length, Math.max(...counts) - Math.min(...counts) <= 1]).toEqual([40, true]);
   await cli(a, "sandbox delete reader");
   await cli(a, "volume delete copy");
-});
 
-it("takes snapshots along in moves, and rolls back to them", async () => {
+  // Moves take the snapshots along.
   await shell("writer", "rm /data/large");
   await cli(a, "sandbox pause writer");
   await cli(a, "volume snapshot create data paused");

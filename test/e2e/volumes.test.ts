@@ -6,7 +6,7 @@ import { a, b, cli, run, sh, tryCli, useVolumePair } from "./setup/volume-pair.t
 useVolumePair();
 
 describe("a volume", () => {
-  it("outlives sandboxes, and has one that writes or many that read", async () => {
+  it("outlives sandboxes, has one that writes or many that read, and is found from every node", async () => {
     expect(await cli("volume", "create", "data", "--size", "64MiB")).toMatch(/^node_id: a$/m);
     expect(await run("one", "data:/data")).toMatchObject({ code: 0 });
     await sh("one", "echo kept > /data/note");
@@ -48,9 +48,8 @@ describe("a volume", () => {
     expect((await run("four", "data:/data")).stderr).toMatch(/sandbox (two|three) has .* to read/);
     expect(await cli("volume", "info", "data")).toMatch(/^used_by: .*three \(ro\)/m);
     await cli("sandbox", "delete", "two", "three");
-  });
 
-  it("is found from every node, and used on its own", async () => {
+    // Every node finds the volume, and starts its sandboxes on the volume's node.
     const list = await tryCli(b, "volume", "list");
     expect(list.stdout).toMatch(/^data +a +64/m);
     const request = { template_id: "web", volumes: [{ name: "data", path: "/data" }] };

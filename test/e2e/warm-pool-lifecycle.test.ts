@@ -25,7 +25,7 @@ const inDemand = (sandbox_id: string): Promise<Row> =>
 
 useWarmNode();
 
-// The image's template must have other rules and another size than the first test asks for.
+// The image's template must have other rules and another size than its later sandbox asks for.
 beforeAll(async () => {
   await runImage("first", "-P");
   await daemon.request("DELETE", "/v1/sandboxes/first");
@@ -47,7 +47,7 @@ it("such a VM takes a sandbox's rules and size, and is saved by the next daemon"
   }
 });
 
-it("a sandbox from the warm pool is like any other, also after a crash", async () => {
+it("a sandbox from the warm pool is like any other, and warm VMs do not keep their template", async () => {
   const started = await inDemand("quick");
   await fetchSandbox(started, "/health");
   await sandbox("exec", "quick", "--", "sh", "-c", "cat /etc/hostname > /note");
@@ -59,9 +59,7 @@ it("a sandbox from the warm pool is like any other, also after a crash", async (
   await sandbox("resume", "quick");
   expect(await sandbox("exec", "quick", "--", "cat", "/note")).toBe("quick\n");
   await daemon.request("DELETE", "/v1/sandboxes/quick");
-});
 
-it("warm VMs don't keep their template from being deleted", async () => {
   await inDemand("last");
   await daemon.request("DELETE", "/v1/sandboxes/last");
   expect(await daemon.cli(["tpl", "delete", template_id])).toMatchObject({ code: 0 });

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { getTokens } from "../support/e2b-node.ts";
 import { EnvdCalls, collectEvents } from "../support/envd-calls.ts";
@@ -26,6 +26,9 @@ beforeAll(async () => {
   const env = { CALLS_FILE, NODE_OPTIONS: `--require ${JSON.stringify(PRELOAD)}` };
   ({ daemon, templateId: template_id } = await startWebDaemon([], { env }));
   await run({ sandbox_id: "kept" });
+});
+beforeEach(async () => {
+  if (!daemon.isRunning) await daemon.start();
   envd = new EnvdCalls(daemon.url, await getTokens(daemon, "kept"));
 });
 afterAll(async () => {
@@ -106,4 +109,5 @@ test("the daemon's stop ends a stream that a worker writes with the reason", asy
   expect((await stream.next()).value).toEqual({
     error: { code: "unavailable", message: "the daemon is stopping" },
   });
+  await daemon.exited;
 });

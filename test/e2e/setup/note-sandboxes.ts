@@ -1,5 +1,5 @@
-/** A daemon whose real sandboxes keep a note, which shows a snapshot's moment. */
-import { afterAll, beforeAll, expect } from "vitest";
+/** For each test a daemon whose real sandboxes keep a note, which shows a snapshot's moment. */
+import { afterEach, beforeEach, expect } from "vitest";
 import { fetchSandbox } from "../../support/fetch-sandbox.ts";
 import { TestDaemon, type Row } from "../../support/daemon.ts";
 import { startWebDaemon } from "../../support/guest-daemon.ts";
@@ -9,11 +9,11 @@ export let templateId: string;
 
 /** Registers this setup's hooks in the calling test file. */
 export function useNoteSandboxes(): void {
-  beforeAll(async () => {
+  beforeEach(async () => {
     ({ daemon, templateId } = await startWebDaemon());
   });
 
-  afterAll(async () => {
+  afterEach(async () => {
     await daemon.remove();
   });
 }
