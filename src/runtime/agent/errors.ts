@@ -1,6 +1,7 @@
 /** Turns the guest's error numbers into messages for users. */
 import { constants } from "node:os";
 import { AppError, INTERRUPTED, describeFileName } from "../../domain/index.ts";
+import { errnoText } from "../../system/errno-text.ts";
 import { GuestError } from "./guest-stream.ts";
 
 const { errno } = constants;
@@ -32,7 +33,7 @@ const MESSAGES: Readonly<Record<number, string>> = {
   [errno.EAGAIN]: "it can start no more processes",
 };
 
-export const describeErrno = (number: number): string => MESSAGES[number] ?? `error ${number}`;
+export const describeErrno = (number: number): string => MESSAGES[number] ?? errnoText(number);
 
 /** @param number the guest's error number, which is not 0 */
 export function fileError(path: string, number: number): AppError {

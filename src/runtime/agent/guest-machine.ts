@@ -1,6 +1,7 @@
 /** Changes what a restored guest has of its machine: processors, memory, and the image's disk. */
 import { constants } from "node:os";
 import { AppError } from "../../domain/index.ts";
+import { errnoText } from "../../system/errno-text.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { REQUEST } from "./frames.ts";
 import { workOn } from "./file-work.ts";
@@ -27,7 +28,7 @@ export async function setGuestSize(
   memoryBlocks: number,
 ): Promise<string | undefined> {
   const { error } = await workOn(connection, "z", "", { rest: [cpus, memoryBlocks] });
-  return error === 0 ? undefined : (REASONS[error] ?? `its kernel reports error ${error}`);
+  return error === 0 ? undefined : (REASONS[error] ?? `its kernel reports: ${errnoText(error)}`);
 }
 
 /**
@@ -37,14 +38,14 @@ export async function setGuestSize(
 export async function enterImage(connection: AgentConnection): Promise<void> {
   const { error } = (await connection.open(REQUEST.enterRoot).collect()).end;
   if (error === 0) return;
-  throw new AppError("restore_failed", `the root filesystem does not mount: error ${error}`);
+  throw new AppError("restore_failed", `the root filesystem does not mount: ${errnoText(error)}`);
 }
 
 /** Lets the guest of a base snapshot take the steps of a start on a disk that it gives up again. */
 export async function tryScratchDisk(connection: AgentConnection): Promise<void> {
   const { error } = await workOn(connection, "t", "");
   if (error === 0 || error === ENOSYS) return;
-  throw new AppError("restore_failed", `the scratch disk does not mount: error ${error}`);
+  throw new AppError("restore_failed", `the scratch disk does not mount: ${errnoText(error)}`);
 }
 
 /** @throws AppError size_unavailable when the guest's kernel has not found its offline memory */

@@ -3,6 +3,7 @@
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
 import { AppError, type Clock, type ProcessEnd } from "../../domain/index.ts";
+import { errnoText } from "../../system/errno-text.ts";
 import { freeBuffer, isWholeBuffer } from "../../system/free-buffer.ts";
 import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
 
@@ -354,7 +355,7 @@ export class GuestError extends Error {
   readonly step: number;
 
   constructor(errno: number, step = 0) {
-    super(`error ${errno} in the guest`);
+    super(`the guest reports: ${errnoText(errno)}`);
     this.errno = errno;
     this.step = step;
   }

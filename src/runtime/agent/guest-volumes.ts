@@ -34,7 +34,7 @@ async function handOverSessions(
 
 async function writeText(connection: AgentConnection, path: string, text: string): Promise<void> {
   const error = await writeBytes(connection, path, Buffer.from(text));
-  if (error !== 0) throw new Error(`${path} refuses ${text}: error ${error}`);
+  if (error !== 0) throw new Error(`${path} refuses ${text}: ${describeErrno(error)}`);
 }
 
 const listNames = async (connection: AgentConnection, folder: string) => {
@@ -184,6 +184,6 @@ export async function closeVolumes(
     // Linux refuses every fork with this error once the sandbox's command has ended. The agent
     // then writes everything by itself and powers off, and must not be ended before that.
     if (error === constants.errno.ENOMEM) return connection.closed;
-    if (error !== 0) throw new Error(`the guest cannot sync its disks: error ${error}`);
+    if (error !== 0) throw new Error(`the guest cannot sync its disks: ${describeErrno(error)}`);
   }
 }

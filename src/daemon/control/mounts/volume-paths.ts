@@ -1,5 +1,6 @@
 /** Finds files in a served volume with FUSE requests of the daemon's own. */
 import { constants } from "node:os";
+import { errnoText } from "../../../system/errno-text.ts";
 
 export const ROOT_NODE = 1n;
 export const OPCODE = { lookup: 1, readlink: 5, readdirplus: 44 };
@@ -18,7 +19,7 @@ export class FuseError extends Error {
   readonly errno: number;
 
   constructor(errno: number) {
-    super(`FUSE error ${errno}`);
+    super(`the volume reports: ${errnoText(errno)}`);
     this.errno = errno;
   }
 }

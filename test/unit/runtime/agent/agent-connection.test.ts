@@ -9,6 +9,7 @@ import {
   encode,
 } from "../../../../src/runtime/agent/frames.ts";
 import { AgentConnection } from "../../../../src/runtime/agent/agent-connection.ts";
+import { describeErrno } from "../../../../src/runtime/agent/errors.ts";
 import { createReseed } from "../../../../src/runtime/agent/identity.ts";
 import { realClock } from "../../../support/real-clock.ts";
 import { steppedClock } from "../../../support/stepped-clock.ts";
@@ -262,4 +263,13 @@ test("while programs are held, frames wait behind the entropy that releases them
   link.releasePrograms(createReseed(random));
   link.releasePrograms(createReseed(random));
   expect(takeTypes()).toEqual([REQUEST.renew, REQUEST.start]);
+});
+
+test.each([
+  [26, "it is a running program"],
+  [12, "not enough memory"],
+  [116, "ESTALE"],
+  [117, "the file system is damaged"],
+])("the guest's error number %i is told as %j", (errno, text) => {
+  expect(describeErrno(errno)).toContain(text);
 });
