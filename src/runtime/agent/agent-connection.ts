@@ -106,6 +106,7 @@ export class AgentConnection implements Sender {
   /** Bytes that the guest has sent and received since `takeTraffic`. */
   #traffic = { sentBytes: 0, receivedBytes: 0 };
   #isOpen = true;
+  #lossEvent: string | undefined;
   #isReady = false;
   #receivedBytes = 0;
   #main: GuestStream | undefined;
@@ -366,8 +367,8 @@ export class AgentConnection implements Sender {
     if (!channel.destroyed && !(await this.#succeedsInTime(ended))) this.close();
     for (const stream of this.#streams.values()) {
       if (this.#onUse !== undefined && !this.#probes.has(stream)) continue;
-      if (stream.isProcess) stream.onPause?.(lostConnectionError());
-      else stream.drop(lostConnectionError());
+      if (stream.isProcess) stream.onPause?.(this.#toLossError());
+      else stream.drop(this.#toLossError());
     }
   }
 
@@ -379,6 +380,7 @@ export class AgentConnection implements Sender {
     const held = this.#held ?? [];
     this.#channel = channel;
     this.#transferredBytes = 0;
+    this.#lossEvent = undefined;
     this.#deps = { ...this.#deps, onLog };
     this.#renewed = Promise.withResolvers();
     this.#held = [];
@@ -508,7 +510,7 @@ export class AgentConnection implements Sender {
 
   /** Opens a stream with its first frame. @throws AppError when too many are open */
   open(type: number, ...payload: readonly Part[]): GuestStream {
-    if (!this.#isOpen) throw lostConnectionError();
+    if (!this.#isOpen) throw this.#toLossError();
     const isProbe = this.#isProbing || type === REQUEST.clock;
     if (this.isHeld && (isProbe || this.#onUse === undefined)) {
       // The command of an attachment runs already, so its client must wait for the resume.
@@ -563,12 +565,24 @@ export class AgentConnection implements Sender {
   close(cause?: Error): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    const error = cause instanceof AppError ? cause : lostConnectionError(cause);
+    const error = cause instanceof AppError ? cause : this.#toLossError(cause);
     this.#ready.reject(error);
     for (const stream of this.#streams.values()) stream.fail(error);
     this.#streams.clear();
     this.#channel.destroy();
     this.#closed.resolve(undefined);
+  }
+
+  /** Tells the streams why the connection is about to end. @param event such as `was paused` */
+  announceLoss(event: string): void {
+    this.#lossEvent = event;
+  }
+
+  #toLossError(cause?: Error): AppError {
+    const lost = lostConnectionError(cause);
+    if (this.#lossEvent === undefined) return lost;
+    const text = `${lost.message}, because the sandbox ${this.#lossEvent}`;
+    return new AppError(lost.code, text, { meta: lost.meta });
   }
 
   takeTraffic(): GuestTraffic {

@@ -22,7 +22,10 @@ function toAttachError(errno: number): AppError {
   if (errno === ESTALE)
     return new AppError("not_found", "the sandbox has dropped the command's output");
   if (errno === ERANGE)
-    return new AppError("not_found", "the sandbox has returned to an earlier state");
+    return new AppError(
+      "not_found",
+      "the command has returned to an earlier state, as after a rollback",
+    );
   return new AppError("too_many_requests", "the sandbox has no room for another attachment");
 }
 

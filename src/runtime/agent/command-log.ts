@@ -1,5 +1,6 @@
 /** Writes the log of a sandbox's command to its folder. A full log drops its oldest part. */
-import { type FileHandle, appendFile, open, rm, truncate } from "node:fs/promises";
+import { constants } from "node:fs";
+import { type FileHandle, appendFile, copyFile, link, open, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import {
   LOG_BYTES,
@@ -7,6 +8,7 @@ import {
   type LogPart,
   type LogTail,
   toGapNotice,
+  toLogNotice,
 } from "../../domain/index.ts";
 import { replaceFile, syncFile, syncFolder } from "../../system/durable.ts";
 import { readSmallFile } from "../../system/files/small-reads.ts";
@@ -57,6 +59,52 @@ export async function continueCommandLog(dir: string): Promise<void> {
   await log.close();
   if (log.end > 0) await writeOffset(dir, log.end);
   else await rm(join(dir, OFFSET_FILE), { force: true });
+}
+
+/** Returns the position, as the guest counts, up to which the files have the guest's output. */
+export async function readGuestPosition(dir: string): Promise<number> {
+  const last = (await listParts(dir)).at(-1);
+  if (last === undefined) return 0;
+  // After the parts, because an offset is written before the output to which it applies.
+  const offset = (await readNumber(join(dir, OFFSET_FILE))) ?? 0;
+  return Math.max(0, last.start + last.bytes - offset);
+}
+
+interface Branch {
+  /** The line between the output of the two guests. */
+  readonly notice: string;
+  readonly atMs: number;
+  /** The log has the new guest's output up to this position already. */
+  readonly guestPosition: number;
+}
+
+/**
+ * Lets a guest from a snapshot continue the log in another folder, and leaves the original to the
+ * guest that still writes it. A failing disk costs the log, as in `append`.
+ */
+export async function branchCommandLog(from: string, to: string, branch: Branch): Promise<void> {
+  const parts = await listParts(from);
+  const last = parts.at(-1);
+  if (last === undefined) return;
+  const listNames = ({ start }: StoredPart) => [partName(start), marksName(start)];
+  try {
+    // Only the last part still grows. It has no marks before its first byte.
+    for (const name of last.markBytes > 0 ? listNames(last) : [partName(last.start)])
+      await copyFile(join(from, name), join(to, name), constants.COPYFILE_FICLONE);
+    // The first guest may have made the log drop a part meanwhile.
+    const fixed = [...parts.slice(0, -1).flatMap(listNames), LIMIT_FILE];
+    await Promise.allSettled(fixed.map((name) => link(join(from, name), join(to, name))));
+    const log = await CommandLog.open(to);
+    // The output may end within a line.
+    const line = Buffer.from(`\n${toLogNotice(branch.notice)}`);
+    await log.append(log.guestEnd, line, { source: "kernel", atMs: branch.atMs });
+    await log.close();
+    await Promise.all([writeOffset(to, log.end - branch.guestPosition), flushCommandLog(to)]);
+  } catch {
+    // Without its offset, the log would take the new guest's output for known.
+    const names = (await listParts(to)).flatMap(listNames);
+    await Promise.all(names.map((name) => rm(join(to, name), { force: true })));
+  }
 }
 
 /** Makes the log in the folder durable. A failing disk costs the log, as in `append`. */

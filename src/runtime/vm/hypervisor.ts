@@ -58,6 +58,8 @@ export interface SnapshotRecord {
   readonly awaitsImage?: true;
   /** The disk size of each volume that was saved with the guest. Never empty. */
   readonly volumeBytes?: readonly number[];
+  /** The sandbox's log had the guest's output up to this position. It stays on this node. */
+  readonly logPosition?: number;
 }
 
 /** The hypervisor's files in the folders of snapshots and VMs. Needs no installed hypervisor. */

@@ -102,7 +102,10 @@ test("a command's stream ends when the sandbox is rolled back, and others can be
   const readAll = async () => {
     while ((await output.next()).done !== true);
   };
-  await expect(readAll()).rejects.toMatchObject({ code: "sandbox_unavailable" });
+  await expect(readAll()).rejects.toMatchObject({
+    code: "sandbox_unavailable",
+    message: expect.stringContaining("because the sandbox was rolled back"),
+  });
   const after = await run(await on.driver.guest("back"), "hostname");
   expect(after).toMatchObject({ text: "back\n", code: 0 });
 });
@@ -159,6 +162,28 @@ describe("files of a sandbox", () => {
     await expect(guest.read("/none")).rejects.toMatchObject({ code: "file_not_found" });
     await expect(guest.pack("/none")).rejects.toMatchObject({ code: "file_not_found" });
   });
+});
+
+test("a rollback keeps the log of the abandoned attempt, and repeats no line", async () => {
+  const sandboxId = "attempts";
+  await on.restore(sandboxId);
+  const readLog = async () => Buffer.from((await on.driver.commandLog(sandboxId)).bytes).toString();
+  const say = async (word: string) => {
+    await run(await on.driver.guest(sandboxId), `echo ${word} > /proc/1/fd/1`);
+    await expect.poll(readLog).toContain(word);
+  };
+  await say("before");
+  const snapshot = await on.take(sandboxId, "snap-attempts");
+  for (const word of ["first", "second"]) {
+    await say(word);
+    await on.driver.rollback({ sandboxId, snapshot, guest: on.guest });
+  }
+  await say("third");
+  await on.openAgain();
+  await say("fourth");
+  const notice = "\ntemplatecenter: the sandbox was rolled back to snap-attempts\n";
+  expect(await readLog()).toBe(`before\nfirst\n${notice}second\n${notice}third\nfourth\n`);
+  await on.driver.remove(sandboxId);
 });
 
 test("the log of the command is kept, also after the sandbox's end", async () => {

@@ -275,7 +275,9 @@ export class RemoteProcess {
     this.#position = position;
     this.#unconfirmed = { bytes: 0, events: 0 };
     if (missing < 0 || !this.#input.confirm(input_taken))
-      throw this.#connector.toLossError("the sandbox has returned to an earlier state");
+      throw this.#connector.toLossError(
+        "the command has returned to an earlier state, as after a rollback",
+      );
     if (missing > 0) this.#reportLoss(`${missing} bytes of the command's output are missing`);
     this.#input.connect(connection);
     return connection;

@@ -24,6 +24,8 @@ import { Config, readConfigAndState } from "./sandbox-configs.ts";
 
 const MAX_MESSAGE_BYTES = 1_024;
 const FIRST_LINE_MS = 30_000;
+const COMMAND_GONE =
+  "a rollback or a restart of the sandbox has ended the command, or its client was away for too long";
 
 type Guests = ReturnType<typeof requireGuests>;
 
@@ -49,7 +51,7 @@ function findProcess(
     case "pid":
       return guests.process(id, request.pid);
     case "key":
-      throw new AppError("not_found", "the sandbox's present guest has no such attachment");
+      throw new AppError("not_found", COMMAND_GONE);
   }
 }
 

@@ -47,6 +47,7 @@ const recordSchema = z.object({
   online: guestSizeSchema.exactOptional(),
   size_limit: guestSizeSchema.exactOptional(),
   awaits_image: z.literal(true).exactOptional(),
+  log_position: z.number().exactOptional(),
   rootfs_path: z.string(),
   rootfs_bytes: z.number(),
   /** File sizes, to detect a damaged snapshot. */
@@ -80,7 +81,7 @@ const listVolumeFiles = (dir: string, volumeBytes: readonly number[] = []) =>
 export async function completeSnapshot(
   { format, layeredDisks }: Owner,
   dir: string,
-  { machine, diskBytes, rootfsPath, awaitsImage, volumeBytes }: SnapshotRecord,
+  { machine, diskBytes, rootfsPath, awaitsImage, volumeBytes, logPosition = 0 }: SnapshotRecord,
 ): Promise<number> {
   const { names, memory } = await listStateFiles(format, dir);
   const { layer } = memory;
@@ -118,6 +119,7 @@ export async function completeSnapshot(
       ...(machine.online && { online: machine.online }),
       ...(machine.sizeLimit && { size_limit: machine.sizeLimit }),
       ...(awaitsImage && { awaits_image: awaitsImage }),
+      ...(logPosition > 0 && { log_position: logPosition }),
       rootfs_path: rootfsPath,
       rootfs_bytes: (await findRootfs(rootfsPath)).sizeBytes,
       sizes,
@@ -165,6 +167,7 @@ function fromStored(record: Stored): SnapshotRecord {
     rootfsPath: record.rootfs_path,
     ...(record.awaits_image && { awaitsImage: record.awaits_image }),
     ...(record.volume_bytes && { volumeBytes: record.volume_bytes }),
+    ...(record.log_position !== undefined && { logPosition: record.log_position }),
   };
 }
 

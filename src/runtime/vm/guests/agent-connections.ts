@@ -104,6 +104,7 @@ export class AgentConnections {
    */
   async park(sandboxId: string, endVm: () => Promise<void>): Promise<void> {
     const agent = await this.#agents.get(sandboxId)?.catch(() => undefined);
+    agent?.connection.announceLoss("was paused or moved");
     if (agent?.connection.isHeld !== true) {
       await this.close(sandboxId);
       await endVm();

@@ -11,6 +11,7 @@ import {
   type RuntimeDriver,
   explainFailure,
 } from "../../../domain/index.ts";
+import { branchCommandLog } from "../../agent/command-log.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import {
   keepReplacedVolumes,
@@ -74,7 +75,7 @@ export function rollBack(
         : switchWithVolumes(vms, rollback, options?.beforeGuestEnds));
       const { vm, sandbox } = replacement;
       vm.dir = swap.dirs.own;
-      await endProcess(live.record.process, live.clock).catch((err: unknown) => {
+      await endOldVm(live).catch((err: unknown) => {
         live.log.warn("the VM replaced by a rollback could not be ended", { err });
       });
       await vms.removeReplaced(sandboxId, swap.dirs);
@@ -84,6 +85,11 @@ export function rollBack(
     });
   };
   return vms.withLive(sandboxId, replace, options);
+}
+
+async function endOldVm({ agents, record, clock }: LiveSandbox): Promise<void> {
+  (await agents.findReady(record.sandbox.sandboxId))?.announceLoss("was rolled back");
+  await endProcess(record.process, clock);
 }
 
 /** Gives work the empty folder `next`, and a function that starts a VM there. */
@@ -122,6 +128,12 @@ function switchBeside(rollback: Rollback, endOld?: () => Promise<void>): Promise
     onStep(old ? "restoring beside the running guest" : "restoring the volumes and the guest");
     await endOld?.();
     const vm = await prepare(config);
+    const { snapshotId, templateId } = config.snapshot;
+    await branchCommandLog(rollback.dirs.own, rollback.dirs.next, {
+      notice: `the sandbox was rolled back to ${snapshotId ?? templateId}`,
+      atMs: deps.clock.now(),
+      guestPosition: config.record.logPosition ?? 0,
+    });
     const initialization = initializeFrom(deps, vm, config.snapshot, { sandboxId, guest });
     await vm.load();
     // Without the old VM, there is nothing to return to.
@@ -137,7 +149,7 @@ async function switchWithVolumes(
   rollback: Rollback,
   beforeGuestEnds?: () => Promise<void>,
 ): Promise<Replacement> {
-  const { config, record, hypervisor, clock, dirs, onStep } = rollback;
+  const { config, record, hypervisor, dirs, onStep } = rollback;
   const restoreVolumes = await withNextFolder(rollback, async (prepare) => {
     const trial = await prepare({ ...config, volumes: [] });
     await trial.load();
@@ -153,7 +165,7 @@ async function switchWithVolumes(
       if (unsynced !== "") onStep(unsynced);
       await beforeGuestEnds?.();
       vms.exits.announce(record.sandbox.sandboxId, INTERRUPTED);
-      await endProcess(record.process, clock);
+      await endOldVm(rollback);
       await keepReplacedVolumes(hypervisor.layeredDisks, config.volumes, dirs.own);
       await restoreVolumes();
     });

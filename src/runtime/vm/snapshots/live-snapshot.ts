@@ -1,6 +1,7 @@
 /** Turns a running sandbox into a snapshot: saves its VM, and publishes the files. */
 import { rm } from "node:fs/promises";
 import { explainFailure, isAppError, type DriverSnapshot } from "../../../domain/index.ts";
+import { readGuestPosition } from "../../agent/command-log.ts";
 import { createDiskFolder } from "../../disk/disk-folder.ts";
 import { toSealedPart } from "../../disk/layered-disks.ts";
 import { saveVolumes } from "../folders/saved-volumes.ts";
@@ -54,6 +55,7 @@ export async function snapshotLive(
   try {
     signal.throwIfAborted();
     const hold = createHold(live, holdPolicy);
+    let logPosition = 0;
     const saved = await saveVm(live, backing, {
       to: work,
       sync,
@@ -62,12 +64,15 @@ export async function snapshotLive(
       reclaimsCache,
       keepsPacks,
       staySuspended: false,
+      async beforeSuspend() {
+        logPosition = await readGuestPosition(live.vm.dir);
+      },
     });
     signal.throwIfAborted();
     const [disks, kept] = [hypervisor.layeredDisks, savesVolumes ? volumes : []];
     for (const volume of kept) await disks.seal(volume, { isWritten: true, signal });
     const described = { ...toSnapshotRecord(backing), ...(await saveVolumes(disks, kept, work)) };
-    const bytes = await publishSnapshot(hypervisor, work, dir, described);
+    const bytes = await publishSnapshot(hypervisor, work, dir, { ...described, logPosition });
     return {
       templateId: record.sandbox.templateId,
       snapshotId,
