@@ -138,9 +138,8 @@ async function readEvents(
 
 /** `[n/9] PHASE progress=..% …`, in the Go package's format, which scripts may read. */
 export function progressLine(job: JobInfo): string {
-  const ordinal = phaseOrdinal(job.phase) || "?";
   return (
-    `[${ordinal}/${IMAGE_JOB_PHASES.length}] ${job.phase} progress=${Math.floor(reachedPercent(job))}%` +
+    `${phaseText(job)} progress=${Math.floor(reachedPercent(job))}%` +
     ` template_id=${job.template_id} job_id=${job.job_id} distribution=${distribution(job)}`
   );
 }
@@ -148,8 +147,8 @@ export function progressLine(job: JobInfo): string {
 export const distribution = (job: JobInfo): string =>
   `${job.ready_node_count}/${job.expected_node_count} ready, ${job.failed_node_count} failed`;
 
-export const phaseText = ({ phase }: JobInfo): string =>
-  `[${phaseOrdinal(phase) || "?"}/${IMAGE_JOB_PHASES.length}] ${phase}`;
+export const phaseText = (job: JobInfo): string =>
+  `[${phaseOrdinal(job) || "?"}/${IMAGE_JOB_PHASES.length}] ${job.phase}`;
 
 const BAR = 24;
 

@@ -73,18 +73,35 @@ export const PHASE_START_PERCENT: Readonly<Record<JobPhase, number>> = {
   DELETING: 20,
 };
 
+interface Phased {
+  readonly operation: string;
+  readonly phase: JobPhase;
+  readonly phases: readonly { readonly phase: JobPhase }[];
+}
+
+/**
+ * Lists the phases that the job has entered, and then its present phase, as they count for its
+ * progress. A commit begins by snapshotting its sandbox, which takes the place of the pull.
+ */
+export function listCountedPhases({ operation, phase, phases }: Phased): JobPhase[] {
+  let isSaving = operation === "COMMIT";
+  return [...phases.map((entry) => entry.phase), phase].map((entered) =>
+    (isSaving &&= entered === "SNAPSHOTTING") ? "PULLING" : entered,
+  );
+}
+
+export const countedPhase = (job: Phased): JobPhase => listCountedPhases(job).at(-1) ?? job.phase;
+
 /**
  * Percent that a job has reached. The record of a failed job says 100, because it has ended; this
  * is where it stopped.
  */
-export function reachedPercent(job: {
-  readonly status: string;
-  readonly phase: JobPhase;
-  readonly progress: number;
-  readonly phases: readonly unknown[];
-}): number {
+export function reachedPercent(
+  job: Phased & { readonly status: string; readonly progress: number },
+): number {
   if (job.status !== "FAILED") return job.progress;
-  return job.phases.length === 0 ? 0 : Math.min(job.progress, PHASE_START_PERCENT[job.phase]);
+  if (job.phases.length === 0) return 0;
+  return Math.min(job.progress, PHASE_START_PERCENT[countedPhase(job)]);
 }
 
 /** Operations on a snapshot at the node of its sandbox, and the messages for their success. */
@@ -111,9 +128,16 @@ export const readyNodeCount = (job: Outcome): number =>
 export const outcomeText = (job: Outcome): string =>
   SNAPSHOT_OUTCOMES[job.operation] ?? `${job.ready_node_count} of ${job.expected_node_count} ready`;
 
-/** Ordinal of an image job's phase for "[n/9] PHASE", 1-based; 0 for phases of other operations. */
-export const phaseOrdinal = (phase: string): number =>
-  (IMAGE_JOB_PHASES as readonly string[]).indexOf(phase) + 1;
+/**
+ * The n of "[n/9] PHASE", 1-based; 0 for the phases of other operations. Like the percentage, it does
+ * not go back when a job repeats a phase, as for the next image of a build or after a crash.
+ */
+export const phaseOrdinal = (job: Phased): number =>
+  Math.max(
+    ...listCountedPhases(job).map(
+      (phase) => (IMAGE_JOB_PHASES as readonly string[]).indexOf(phase) + 1,
+    ),
+  );
 
 /** Time limit of a job that may take any time: its deadline is a date that nobody will see. */
 export const NO_DEADLINE_MS = 100 * 365 * 86_400_000;

@@ -2,7 +2,9 @@
 import {
   IMAGE_JOB_PHASES,
   type JobInfo,
+  countedPhase,
   isActiveJob,
+  listCountedPhases,
   outcomeText,
   phaseOrdinal,
   reachedPercent,
@@ -48,19 +50,21 @@ export function phaseSteps(job: JobInfo, now: number): readonly PhaseStep[] {
     known.includes(job.phase) && !isOperation(job)
       ? known
       : [...new Set([...job.phases.map((entry) => entry.phase), job.phase])];
+  const counted = listCountedPhases(job);
   const spans = names.map((phase) => {
-    const entries = job.phases.filter((entry) => entry.phase === phase);
+    const entries = job.phases.filter((_entry, index) => counted[index] === phase);
     const ms = entries.reduce((sum, entry) => sum + spanMs(entry, job, now), 0);
     return { phase, ms, started: entries.at(-1)?.started_at };
   });
   const total = spans.reduce((sum, span) => sum + span.ms, 0);
-  const at = names.indexOf(job.phase);
+  const at = names.indexOf(countedPhase(job));
   return spans.map(({ phase, ms, started }, index) => {
     const state = stepState(job, index, at, started !== undefined);
     const timed = started !== undefined && !(phase === "READY" && state === "done");
     return {
       phase,
-      word: phaseWord(phase),
+      word:
+        job.operation === "COMMIT" && phase === "PULLING" ? "Saving the sandbox" : phaseWord(phase),
       state,
       duration: timed ? formatDuration(ms) : "",
       share: total === 0 ? 0 : Math.round((ms / total) * 100),
@@ -118,7 +122,7 @@ export function jobSentence(job: JobInfo, now: number): string {
     case "PENDING":
       return "Waiting for a free build slot on this node.";
     case "RUNNING": {
-      const ordinal = phaseOrdinal(job.phase);
+      const ordinal = phaseOrdinal(job);
       const position = ordinal === 0 ? "" : ` (${ordinal} of ${IMAGE_JOB_PHASES.length})`;
       return job.cancel_requested === true
         ? `Being cancelled; it stops at the next safe point of ${phaseWord(job.phase).toLowerCase()}.`
@@ -153,8 +157,9 @@ export function jobNext(job: JobInfo): string {
       : (adviceFor(job.error_code ?? "internal") ?? "Correct the cause, then try again.");
   }
   if (job.status === "READY") return AFTER[job.operation] ?? "Run a sandbox from the template.";
-  const at = phaseOrdinal(job.phase);
-  const next = IMAGE_JOB_PHASES[at];
+  const at = (IMAGE_JOB_PHASES as readonly string[]).indexOf(countedPhase(job)) + 1;
+  // A commit has nothing to unpack.
+  const next = job.operation === "COMMIT" && at === 1 ? "BUILDING_EXT4" : IMAGE_JOB_PHASES[at];
   if (job.cancel_requested === true)
     return "Scratch files are removed, and the job ends as failed.";
   return next === undefined || at === 0

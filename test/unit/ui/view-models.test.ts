@@ -52,6 +52,12 @@ describe("jobs", () => {
     });
     expect(progressText(job)).toBe("62 % · layer 5 of 8 · 41 MB/s · about 20 s left");
   });
+  test("a commit begins with its first step", () => {
+    const phases = [{ phase: "SNAPSHOTTING" as const, started_at: at(0) }];
+    const job = aJob({ operation: "COMMIT", phase: "SNAPSHOTTING", phases });
+    expect(phaseSteps(job, START)[0]).toMatchObject({ word: "Saving the sandbox", state: "now" });
+    expect(jobSentence(job, START)).toContain("(1 of 9)");
+  });
   test("each phase is done, running or waiting, with its time", () => {
     const job = aJob({
       phases: [

@@ -1,6 +1,7 @@
 /** Changes to a job's record, as pure functions. */
 import {
   PHASE_START_PERCENT,
+  countedPhase,
   jobMachine,
   type Clock,
   type JobInfo,
@@ -101,7 +102,7 @@ export function enterPhase(job: JobRecord, phase: JobPhase, at: string): JobReco
     status,
     phase,
     phases,
-    progress: Math.max(job.progress, PHASE_START_PERCENT[phase]),
+    progress: Math.max(job.progress, PHASE_START_PERCENT[countedPhase({ ...job, phase })]),
     updated_at: at,
   };
 }

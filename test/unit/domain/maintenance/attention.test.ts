@@ -4,6 +4,7 @@ import {
   clusterAttention,
   compatAttention,
   failedBuilds,
+  phaseOrdinal,
   reachedPercent,
   reachTexts,
   storageAttention,
@@ -132,6 +133,11 @@ describe("other problems", () => {
     expect(found.map(({ why }) => why)).toContain("the clocks are 3600 s apart");
     expect(found.every(({ next }) => next !== "")).toBe(true);
   });
+});
+
+test("a job that pulls again keeps its place among the phases", () => {
+  const phases = (["PULLING", "UNPACKING", "PULLING"] as const).map((phase) => ({ phase }));
+  expect(phaseOrdinal({ operation: "BUILD", phase: "PULLING", phases })).toBe(2);
 });
 
 test("a failed job stands where it stopped, although its record says 100", () => {
