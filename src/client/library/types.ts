@@ -277,7 +277,10 @@ export interface Sandbox {
   setTimeout(options: TimeoutOptions): Promise<Api.Sandbox>;
   /** Saves the memory and the disk, while the sandbox continues. */
   snapshot(options?: Api.CreateSnapshotRequest): Promise<Snapshot>;
-  /** Makes a template from the sandbox, which continues. Resolves when the template is ready. */
+  /**
+   * Makes a template from the sandbox, which continues. Resolves when the template is ready. The
+   * template keeps the values of the sandbox's `env`.
+   */
   commit(options?: CommitOptions): Promise<Template>;
   /** Returns the sandbox to one of its own snapshots. */
   rollback(snapshot: string | Pick<Snapshot, "id">): Promise<void>;

@@ -150,6 +150,27 @@ export function committedSpec(spec: SandboxRequest, templateId: string): Sandbox
   return { ...kept, template_id: templateId, annotations };
 }
 
+/** A job's warning has a limited length. */
+const MAX_NAMED_VARIABLES = 10;
+const MAX_NAME_LENGTH = 128;
+
+/**
+ * Warns of the variables that a commit stores besides the known ones, because their values may be
+ * credentials. Blank if there are none.
+ * @param known `NAME=value`
+ */
+export function describeStoredVariables(request: SandboxRequest, known: readonly string[]): string {
+  const added = (request.containers?.[0]?.envs ?? []).filter(
+    ({ key, value }) => !known.includes(`${key}=${value}`),
+  );
+  const names = [...new Set(added.map(({ key }) => key.slice(0, MAX_NAME_LENGTH)))];
+  if (names.length === 0) return "";
+  const more = names.length - MAX_NAMED_VARIABLES;
+  const list =
+    names.slice(0, MAX_NAMED_VARIABLES).join(", ") + (more > 0 ? ` and ${more} more` : "");
+  return `the template stores the values of these variables, and each of its sandboxes can read them: ${list}`;
+}
+
 /** Returns the create request with this artifact in every field that names an artifact. */
 export function withArtifact(
   spec: SandboxRequest,

@@ -24,6 +24,7 @@ import {
   assertNoProblems,
   committedSpec,
   copiesProblems,
+  describeStoredVariables,
   frozenArtifactId,
   getArchitecture,
   mergeRequest,
@@ -202,6 +203,19 @@ const unsyncedWarning = ({ unsynced }: DriverSnapshot): string =>
     : `${unsynced}: data written in the last seconds before the commit is in the snapshot's ` +
       "memory, and may be missing on nodes that boot the root filesystem instead";
 
+/** A snapshot has the variables of its sandbox, so the search goes on to the nearest template. */
+function findTemplateVariables(
+  deps: CommitWorkDeps,
+  source: TemplateRecord | undefined,
+): readonly string[] {
+  const seen = new Set<TemplateRecord>();
+  while (source?.kind === "snapshot" && !seen.has(source)) {
+    seen.add(source);
+    source = deps.records.get("template", source.parent_id ?? "");
+  }
+  return source?.kind === "template" ? toGuestSpec(source.request).env : [];
+}
+
 interface Origin {
   readonly frozen: DriverSnapshot;
   readonly parent: TemplateRecord | undefined;
@@ -234,11 +248,17 @@ async function publish(
   const request = committedSpec(mergeRequest(requested, kept), id);
   const fingerprint = sha256(JSON.stringify(sortKeys(request)));
   const artifactId = toArtifactId(fingerprint);
+  const stored = describeStoredVariables(request, [
+    ...findTemplateVariables(deps, parent),
+    ...(parentArtifact?.image_config?.env ?? []),
+  ]);
+  if (stored !== "") steps.say(stored, "warn");
+  const warnings = [warning, stored].filter((text) => text !== "").join("; ");
   await steps.enter("BUILDING_EXT4", 40, {
     artifact_id: artifactId,
     template_spec_fingerprint: fingerprint,
     artifact_status: "BUILDING",
-    ...(warning === "" ? {} : { warning }),
+    ...(warnings === "" ? {} : { warning: warnings }),
   });
   const about = {
     artifact_id: artifactId,

@@ -7,7 +7,10 @@ import {
   CLUSTER,
   commitTemplateSchema,
   isActiveJob,
+  phaseOrdinal,
+  withEnvironment,
   type CommitTemplateRequest,
+  type JobRecord,
 } from "../../../../../src/domain/index.ts";
 import { NODE, startNode, startWithSandbox } from "../../../../support/snapshot-node.ts";
 import { waitFor } from "../../../../support/storage.ts";
@@ -123,6 +126,33 @@ describe("a commit", () => {
     expect(await committed(id)).not.toHaveProperty("warning");
     expect(job(id)).not.toHaveProperty("warning");
     expect(await said(id)).toContain("info the guest flushed");
+  });
+
+  it("names the sandbox's own variables that it stores, without their values", async () => {
+    await node.records.update("template", "tpl-1", (parent) => ({
+      ...parent!,
+      request: withEnvironment({}, { MODE: "web", PORT: "80" }),
+    }));
+    const env = { MODE: "web", PORT: "81", API_KEY: "hunter2" };
+    const spec = withEnvironment(node.sandboxes.running("sb-1").spec, env);
+    await node.sandboxes.update("sb-1", () => ({ spec, fields: {} }));
+    expect((await settled(await commit())).warning).toBe(
+      "the template stores the values of these variables, and each of its sandboxes can read " +
+        "them: PORT, API_KEY",
+    );
+  });
+
+  it("counts its phases and its percentage upwards", async () => {
+    const { phases, progress, ...rest } = await settled(await commit());
+    expect(progress).toBe(70);
+    const later = [
+      { phase: "CREATING_TEMPLATE" },
+      { phase: "SNAPSHOTTING" },
+    ] as JobRecord["phases"];
+    const ordinals = [...phases, ...later].map(({ phase }, index, all) =>
+      phaseOrdinal({ ...rest, phase, phases: all.slice(0, index + 1) }),
+    );
+    expect(ordinals).toEqual([1, 3, 4, 5, 6, 7]);
   });
 
   it("goes on when the guest cannot flush, and warns on job and template", async () => {
