@@ -13,7 +13,7 @@ import {
   type DriverCapabilities,
   type DriverCapability,
 } from "../guest/driver/capabilities.ts";
-import { bootHint } from "../template/resolve.ts";
+import { bootHint, deliverHint } from "../template/resolve.ts";
 
 type Labels = Readonly<Record<string, string>>;
 
@@ -294,5 +294,13 @@ export function placementError(
   const texts = obstacles.slice(0, MAX_NAMED).map(({ text }) => text);
   const more = obstacles.length > MAX_NAMED ? `; and ${obstacles.length - MAX_NAMED} more` : "";
   const message = `cannot start a sandbox of ${templateId}: ${texts.join("; ")}${more}`;
-  return new AppError(closest.error.code, message, { meta: closest.error.meta });
+  const lacking = nodes.find(
+    (node) => node.replica === "none" && fitsNode({ ...node, replica: "ready" }, needs),
+  );
+  // Only a running node can deliver its snapshot.
+  const canDeliver =
+    templateId.startsWith("snap-") &&
+    nodes.some((node) => node.replica !== "none" && node.isHealthy);
+  const advice = canDeliver && lacking && { hint: deliverHint(templateId, lacking.nodeId) };
+  return new AppError(closest.error.code, message, { meta: { ...advice, ...closest.error.meta } });
 }

@@ -147,13 +147,16 @@ export function chooseReplica(input: ResolveInput): ReplicaStatus {
   const where = preferredNodeId ? ` on node ${preferredNodeId}` : "";
   throw new AppError(
     "template_has_no_ready_replica",
-    `template ${template.template_id} has no ready replica${where}`,
+    `${template.kind} ${template.template_id} has no ready replica${where}`,
     { meta: { template_id: template.template_id, status: template.status } },
   );
 }
 
 export const bootHint = (id: string): string =>
   `start it from its disk, without its memory: templatecenter sandbox run ${id} --boot`;
+
+export const deliverHint = (id: string, nodeId: string): string =>
+  `a snapshot stays on its node until you copy it: templatecenter snapshot deliver ${id} --node ${nodeId}`;
 
 function staleError(input: ResolveInput, nodes: readonly string[]): AppError {
   const { template, replicas } = input;
@@ -176,7 +179,14 @@ export function whyNoReplica(
   { template, replicas, nodes, selfId, preferredNodeId }: ResolveInput,
   formerName: string | undefined,
 ): { readonly reason: string; readonly hint: string } | undefined {
-  if (template.kind !== "template" || template.status === "FAILED") return undefined;
+  if (template.status === "FAILED") return undefined;
+  if (template.kind === "snapshot") {
+    const holders = replicas.flatMap(({ status, node_id }) => (status === "READY" ? node_id : []));
+    if (!preferredNodeId || holders.length === 0 || holders.includes(preferredNodeId))
+      return undefined;
+    const reason = `it is only on ${holders.sort().join(", ")}`;
+    return { reason, hint: deliverHint(template.template_id, preferredNodeId) };
+  }
   const hint = "try again when the guest has booted";
   const own = replicas.find(({ node_id }) => node_id === selfId);
   const former = replicas.find(({ node_id }) => node_id === formerName);

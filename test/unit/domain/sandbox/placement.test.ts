@@ -4,6 +4,7 @@ import {
   DRIVER_CAPABILITIES,
   FEATURES,
   findMoveObstacle,
+  placementError,
   sampleNodes,
   toCapabilities,
   type Candidate,
@@ -39,6 +40,20 @@ const sample = (more: Partial<PlacementNeeds>) =>
 it("draws only among the allowed nodes", () => {
   expect(sample({})).toEqual(["a", "b", "c"]);
   expect(sample({ among: ["b", "c"] })).toEqual(["b", "c"]);
+});
+
+it("advises to deliver a snapshot that a node lacks, while its holder runs", () => {
+  const findHint = (id: string, holder: Partial<Candidate>, nodeId?: string) => {
+    const nodes = [
+      { ...NODES[0]!, ...holder },
+      { ...NODES[1]!, replica: "none" as const },
+    ];
+    return placementError(id, nodes, toNeeds({ nodeId }), new Map()).meta["hint"];
+  };
+  expect(findHint("snap-1", {}, "b")).toContain("snapshot deliver snap-1 --node b");
+  expect(findHint("snap-1", { isDrained: true })).toContain("snapshot deliver snap-1 --node b");
+  expect(findHint("snap-1", { isHealthy: false }, "b")).toBeUndefined();
+  expect(findHint("tpl-1", {}, "b")).toBeUndefined();
 });
 
 it("moves nothing to a member that is too old, and does not judge a stopped member's release", () => {

@@ -85,6 +85,20 @@ describe("a missing replica", () => {
     return whyNoReplica(input, formerName)?.reason;
   };
 
+  test("of a snapshot is explained with the command that delivers the snapshot", () => {
+    const input = {
+      template: { ...template, template_id: "snap-1", kind: "snapshot" as const },
+      replicas: [replica("a")],
+      nodes: new Map(),
+      selfId: "b",
+      preferredNodeId: "b",
+    };
+    expect(whyNoReplica(input, undefined)).toEqual({
+      reason: "it is only on a",
+      hint: expect.stringContaining("snapshot deliver snap-1 --node b"),
+    });
+  });
+
   test("is explained while it is on its way, but not after it has failed", () => {
     expect(why([replica("a", booting)])).toBe("it is being prepared on a");
     const renamed = "this node was renamed from old to b, so its templates are booting again";
