@@ -32,6 +32,7 @@ it("a new guest image makes a template stale, as the preview says, until it is t
   expect(await rescan()).toMatchObject({ status: 200, body: { nodes: [{ stale: 1 }] } });
   for (const command of [["list"], ["info", templateId]])
     expect((await daemon.cli(["tpl", ...command])).stdout).toContain("STALE");
+  expect((await daemon.cli(["why", "template", templateId])).stdout).toContain("status: STALE");
   expect(await daemon.request("POST", "/v1/resolve", { template_id: templateId })).toMatchObject({
     status: 409,
     body: { code: "template_stale_needs_redo" },

@@ -1,6 +1,6 @@
 import { Option, type Command } from "commander";
 import { prune } from "../../client/api/prune.ts";
-import { formatBytes } from "../../domain/core.ts";
+import { describeStatus, formatBytes } from "../../domain/core.ts";
 import type {
   ArtifactWhy,
   GcReport,
@@ -211,12 +211,18 @@ const artifactText = (explained: ArtifactWhy): Output =>
     ),
   );
 
+const describeExplainedStatus = ({ status, nodes }: TemplateWhy): string =>
+  describeStatus({
+    status,
+    replicas: nodes.map(({ phase, compat_status }) => ({ status: phase, compat_status })),
+  });
+
 const templateText = (template: TemplateWhy): Output =>
   sections(
     lines([
       ["template_id", template.template_id],
       ["kind", template.kind],
-      ["status", template.status],
+      ["status", describeExplainedStatus(template)],
       ["last_error", template.last_error],
       ["artifact", `${template.artifact_id} ${template.artifact_status}`.trim()],
       ["unanswered", template.unanswered.map(({ node_id }) => node_id).join(", ")],

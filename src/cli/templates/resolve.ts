@@ -1,4 +1,5 @@
 import type { Command } from "commander";
+import { describeReplicaState } from "../../domain/core.ts";
 import type { ResolveResult } from "../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
@@ -36,6 +37,6 @@ const resolvedText = (found: ResolveResult): Output =>
     ["template_id", found.template_id],
     ["kind", found.kind],
     ["node_id", found.node_id],
-    ["replica", `${found.replica.status} ${found.replica.phase}`],
+    ["replica", `${describeReplicaState(found.replica)} ${found.replica.phase}`],
     ["compat", found.replica.compat_status],
   ]);

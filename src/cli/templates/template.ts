@@ -158,7 +158,7 @@ export function registerTemplateList(list: Command, context: CliContext): void {
 
 function templateTable(items: readonly TemplateInfo[], wide: boolean): Output {
   const head = ["TEMPLATE_ID", "NAME", "STATUS", "CREATED_AT", "IMAGE_INFO"];
-  const more = wide ? ["VERSION", "JOB_ID", "LAST_ERROR", "SIZE", "ON_DISK"] : [];
+  const more = wide ? ["FORMAT", "JOB_ID", "LAST_ERROR", "SIZE", "ON_DISK"] : [];
   const showsSharing = items.some(isShared);
   const rows = items.map((template) => [
     template.template_id,
@@ -242,7 +242,6 @@ function templateText(template: TemplateDetail): Output {
     ["template_id", template.template_id],
     ["name", template.display_name],
     ["instance_type", template.instance_type],
-    ["version", template.version],
     ["status", describeStatus(template)],
     ["last_error", template.last_error],
     ["warning", template.warning],

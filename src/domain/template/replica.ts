@@ -53,14 +53,18 @@ export function replicaState({
   return MAKING.has(phase) ? "PENDING" : "FAILED";
 }
 
-type WithCompat = Pick<ReplicaStatus, "status" | "compat_status">;
+interface WithCompat {
+  readonly status: string;
+  readonly compat_status?: string | undefined;
+}
 
 const isStale = ({ status, compat_status }: WithCompat): boolean =>
   status === "READY" && compat_status === "STALE";
 
 /** The state that people read. The API has the compatibility in a field of its own. */
-export const describeReplicaState = (replica: WithCompat & Pick<ReplicaStatus, "phase">) =>
-  isStale(replica) ? "STALE" : replicaState(replica);
+export const describeReplicaState = (
+  replica: Pick<ReplicaStatus, "status" | "phase" | "compat_status">,
+) => (isStale(replica) ? "STALE" : replicaState(replica));
 
 /** Like `describeReplicaState`, for a template or snapshot. */
 export function describeStatus(saved: {

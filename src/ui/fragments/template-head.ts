@@ -175,7 +175,6 @@ export const templateFacts = (
         leader === undefined ? "none, because no job is running" : leaderText(leader, visitor.now),
       ],
       ["Instance type", unusualType(template.instance_type)],
-      ["Version", template.version],
       [
         "Egress proxy",
         template.cube_egress_ca_baked

@@ -282,7 +282,6 @@ export const snapshotPage = ({ snapshot, lineage, names, visitor }: SnapshotMode
               : `after ${durationText(snapshot.expire_after_s)} without a sandbox`,
           ],
           ["Instance type", unusualType(snapshot.instance_type)],
-          ["Version", snapshot.version],
           ["Last error", snapshot.last_error],
           ["Taken", timeAgo(snapshot.created_at, now)],
           ["Changed", timeAgo(snapshot.updated_at, now)],

@@ -90,7 +90,7 @@ describe("tpl", () => {
     ]);
     expect(row?.split(/ +/).slice(0, 3)).toEqual([TPL, "-", "READY"]);
     const wide = await run("template ls -o wide");
-    expect(wide.out).toMatch(/IMAGE_INFO +VERSION +JOB_ID +LAST_ERROR/);
+    expect(wide.out).toMatch(/IMAGE_INFO +FORMAT +JOB_ID +LAST_ERROR/);
     expect((await run("tpl list -o yaml")).code).toBe(2);
   });
 
