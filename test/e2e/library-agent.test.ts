@@ -176,6 +176,11 @@ test("a folder is copied to the sandbox and back", async () => {
   });
   expect(stdout).toBe(`Only in ${from}: .env\nOnly in ${to}: twin`);
 
+  // A replaced file keeps its owner, alone or in a folder.
+  await files.upload(join(from, "run"), "copy/run");
+  await files.upload(join(from, "sub"), "copy/sub");
+  expect(await output("busybox find copy/run copy/sub -type f ! -user 12")).toBe("");
+
   await files.upload(join(from, "sub/empty"), "empty");
   expect(await files.list("empty")).toEqual([]);
   await files.upload(join(from, "run"), "single");
