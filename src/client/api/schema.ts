@@ -314,7 +314,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Move a tag back to its previous template */
+  /** Move a tag back to its previous template. Each further rollback goes further back */
   "POST /v1/tags/{name}/rollback": {
     request: {
       params: {
