@@ -4,7 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { LogReader } from "../../../src/daemon/http/v1/log-reader.ts";
-import { CommandLog } from "../../../src/runtime/agent/command-log.ts";
+import {
+  CommandLog,
+  branchCommandLog,
+  readGuestPosition,
+} from "../../../src/runtime/agent/command-log.ts";
 import { readCommandLog, readLogPage } from "../../../src/runtime/agent/log-files.ts";
 import type { LogOrigin, LogSegment } from "../../../src/domain/index.ts";
 import { writeFile } from "node:fs/promises";
@@ -172,4 +176,22 @@ test("marks of bytes that a power cut has lost do not apply to later output", as
   await reopen();
   await write("after the power cut\n");
   expect(toText(await read())).toBe("kept\nafter the power cut\n");
+});
+
+test("a guest from a snapshot continues the log, and the original stays as it is", async () => {
+  const readText = async (folder: string) =>
+    Buffer.from((await readCommandLog(folder)).bytes).toString();
+  await write("before\n");
+  const guestPosition = await readGuestPosition(dir);
+  await write("abandoned\n");
+  const next = mkdtempSync(join(dir, "next-"));
+  await branchCommandLog(dir, next, { notice: "back", atMs: 2, guestPosition });
+  await write("late\n");
+  const continued = await CommandLog.open(next);
+  // A restored guest sends all output that it still has.
+  await continued.append(0, Buffer.from("before\nagain\n"), { source: "stdout", atMs: 3 });
+  await continued.close();
+  expect(await readText(next)).toBe("before\nabandoned\n\ntemplatecenter: back\nagain\n");
+  expect(await readGuestPosition(next)).toBe("before\nagain\n".length);
+  expect(await readText(dir)).toBe("before\nabandoned\nlate\n");
 });

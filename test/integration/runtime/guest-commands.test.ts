@@ -179,6 +179,7 @@ test("a rollback keeps the log of the abandoned attempt, and repeats no line", a
     await on.driver.rollback({ sandboxId, snapshot, guest: on.guest });
   }
   await say("third");
+  await on.driver.close({ keepSandboxes: true });
   await on.openAgain();
   await say("fourth");
   const notice = "\ntemplatecenter: the sandbox was rolled back to snap-attempts\n";
