@@ -238,7 +238,7 @@ test.each([
   ["", 400, "must begin with a line"],
   ["no JSON\n", 400, "JSON"],
   ['{"to":"pid","pid":1,"key":"short"}\n', 400, "32 hexadecimal digits"],
-  [`{"to":"key","key":"${"f".repeat(32)}","position":0}\n`, 404, "no such attachment"],
+  [`{"to":"key","key":"${"f".repeat(32)}","position":0}\n`, 404, "a rollback or a restart"],
   [
     `{"to":"command","key":"${"e".repeat(32)}","command":["cat"],"stdin":true}\n{"stdin":9,"stdin_end":true}\nshort`,
     200,
