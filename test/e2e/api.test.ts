@@ -129,7 +129,13 @@ it("reads names in paths as the client writes them", async () => {
 });
 
 it("responds to every operation as the document says", async () => {
-  for (const call of apiCalls(`oci:${join(dir, "image")}:demo`)) {
+  const calls = apiCalls(`oci:${join(dir, "image")}:demo`);
+  const operations = Object.entries(document.paths).flatMap(([url, methods]) =>
+    Object.keys(methods).map((method) => `${method.toUpperCase()} ${url}`),
+  );
+  expect(new Set(calls.map(({ method, url }) => `${method} ${url}`))).toEqual(new Set(operations));
+
+  for (const call of calls) {
     // A node restarts after its join, and its new port reaches the other node a moment later.
     const isConnect = call.url === "/v1/cluster/connect";
     const daemon = call.of === "b" ? b : a;

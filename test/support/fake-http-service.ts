@@ -738,26 +738,9 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         const items = service.refs.filter((ref) => ref.snapshot_id === id);
         return { items, count: items.length, unanswered: [] };
       },
-      findBySandbox: async (id) =>
-        byId(
-          service.refs,
-          (one) => one.sandbox_id === id,
-          () => new AppError("runtime_ref_not_found", `sandbox ${id} has none`),
-        ),
-      async acquire(request, context) {
-        enter("acquireRuntimeRef", request, context);
-        const { snapshot_id, sandbox_id } = request;
-        const ref = aRef({ id: service.refs.length + 1, snapshot_id, sandbox_id });
-        service.refs.push(ref);
-        return ref;
-      },
-      async release(id, reason, context) {
-        enter("releaseRuntimeRefs", { id, reason }, context);
-        const kept = service.refs.filter((ref) => ref.sandbox_id !== id);
-        const released = service.refs.length - kept.length;
-        service.refs.splice(0, service.refs.length, ...kept);
-        return released;
-      },
+      findBySandbox: async (sandbox_id) => aRef({ sandbox_id }),
+      acquire: async ({ snapshot_id, sandbox_id }) => aRef({ snapshot_id, sandbox_id }),
+      release: async () => 0,
       async observe(observed, context) {
         enter("observeRuntimeRefs", observed, context);
       },

@@ -85,8 +85,7 @@ export function fakeTags(templates: TemplateInfo[], tags: Map<string, TagRecord>
     },
     async protect(id, isProtected, context) {
       enter("protectTemplate", { id, isProtected }, context);
-      // The snapshots in these tests are not in `templates`.
-      return edit(id.startsWith("snap-") ? "tpl-2" : id, { protected: isProtected });
+      return edit(id, { protected: isProtected });
     },
   };
   return { service, edits };

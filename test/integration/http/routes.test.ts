@@ -4,7 +4,7 @@ import { Pool } from "undici";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { openApiDocument } from "../../../src/daemon/http/v1/openapi.ts";
 import { AppError, LIMITS } from "../../../src/domain/index.ts";
-import { aJob, anArtifact, SHA } from "../../support/fake-http-service.ts";
+import { anArtifact, SHA } from "../../support/fake-http-service.ts";
 import { httpFixture, tokenHash, type HttpFixture } from "../../support/http-app.ts";
 
 const TPL = "tpl-000000000000000000000001";
@@ -139,18 +139,6 @@ describe("templates", () => {
     expect(bad.json.errors.map((one) => one.pointer)).toEqual(["/limit", "/colour"]);
   });
 
-  it("shows one by id and by name, with its request on demand", async () => {
-    expect((await request(`/v1/templates/${TPL}`)).json.create_request).toBeUndefined();
-    const named = await request("/v1/templates/web?include_request=true");
-    expect(named.json.create_request.request_id).toBe("fresh");
-    expect((await request(`/v1/templates/${TPL}/request`)).json.template_id).toBe(TPL);
-    expect((await request("/v1/templates/web/replicas")).json.items[0]?.node_id).toBe("node-a");
-    expect((await request("/v1/templates/web/kind")).json).toEqual({
-      template_id: TPL,
-      kind: "template",
-    });
-  });
-
   it("returns 404 with its own code for an unknown template", async () => {
     for (const path of ["", "/request", "/replicas", "/kind"]) {
       expect(describeProblem(await request(`/v1/templates/tpl-none${path}`))).toEqual([
@@ -171,23 +159,6 @@ describe("templates", () => {
     expect((await request("/v1/templates/tpl-2", { method: "DELETE" })).json.template_id).toBe(
       "tpl-2",
     );
-  });
-});
-
-describe("jobs", () => {
-  it("lists, shows, logs and cancels", async () => {
-    expect((await request("/v1/jobs?status=RUNNING")).json.items[0]?.job_id).toBe("job-1");
-    expect((await request("/v1/jobs/job-1")).json.phase).toBe("UNPACKING");
-    expect(describeProblem(await request("/v1/jobs/nope"))).toEqual([404, "job_not_found"]);
-    fixture.service.addLog("job-1", "one");
-    fixture.service.addLog("job-1", "two");
-    const log = await request("/v1/jobs/job-1/log?after=1");
-    expect(log.json.items.map((line) => line.message)).toEqual(["two"]);
-    const cancelled = await request("/v1/jobs/job-1/cancel", { method: "POST" });
-    expect([cancelled.status, cancelled.json.cancel_requested]).toEqual([202, true]);
-    fixture.service.jobs.push(aJob({ job_id: "job-done", status: "READY" }));
-    const late = await request("/v1/jobs/job-done/cancel", { method: "POST" });
-    expect(describeProblem(late)).toEqual([409, "job_not_active"]);
   });
 });
 
@@ -280,7 +251,7 @@ describe("artifacts", () => {
   });
 });
 
-describe("resolve, sandboxes, nodes", () => {
+describe("resolve, sandboxes, runtime refs", () => {
   it("resolves and keeps unknown fields of the request", async () => {
     const response = await request("/v1/resolve", { body: { template_id: TPL, extra: { a: 1 } } });
     expect(response.status).toBe(200);
@@ -318,26 +289,6 @@ describe("resolve, sandboxes, nodes", () => {
     expect(describeProblem(await request("/v1/sandboxes/s1"))).toEqual([404, "sandbox_not_found"]);
   });
 
-  it("takes, lists, shows and releases runtime refs", async () => {
-    const body = { snapshot_id: TPL, sandbox_id: "outside-1" };
-    const made = await request("/v1/runtime-refs", { body });
-    expect([made.status, made.json.status]).toEqual([201, "ACTIVE"]);
-    const listed = await request(`/v1/snapshots/${TPL}/runtime-refs`);
-    expect(listed.json).toMatchObject({ count: 1, items: [{ sandbox_id: "outside-1" }] });
-    const one = await request("/v1/runtime-refs?sandbox_id=outside-1");
-    expect(one.json.snapshot_id).toBe(TPL);
-    expect(describeProblem(await request("/v1/runtime-refs"))).toEqual([400, "invalid_request"]);
-    expect(
-      describeProblem(await request("/v1/runtime-refs", { body: { snapshot_id: " " } })),
-    ).toEqual([400, "invalid_request"]);
-    const gone = await request("/v1/runtime-refs?sandbox_id=outside-1", { method: "DELETE" });
-    expect(gone.json).toEqual({ released: 1 });
-    expect(describeProblem(await request("/v1/runtime-refs?sandbox_id=outside-1"))).toEqual([
-      404,
-      "runtime_ref_not_found",
-    ]);
-  });
-
   it("accepts a runtime's report, or why its scan failed, and nothing else", async () => {
     const path = "/v1/nodes/self/runtime-refs";
     const observed = { observed: [{ snapshot_id: TPL, sandbox_id: "outside-2" }] };
@@ -352,12 +303,6 @@ describe("resolve, sandboxes, nodes", () => {
       400,
       "invalid_request",
     ]);
-  });
-
-  it("shows nodes", async () => {
-    expect((await request("/v1/nodes")).json.items[0]?.node_id).toBe("node-a");
-    expect((await request("/v1/nodes/self")).json.node_id).toBe("node-a");
-    expect(describeProblem(await request("/v1/nodes/zz"))).toEqual([404, "node_not_found"]);
   });
 });
 

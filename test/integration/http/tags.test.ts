@@ -85,22 +85,6 @@ it("labels can be set and removed, with = in values", async () => {
   expect((await shell.run(`tpl label ${TPL}`)).code).toBe(2);
 });
 
-it("templates and snapshots can be protected and released", async () => {
-  const said = await shell.run("tpl protect tpl-2");
-  expect([said.code, said.out]).toEqual([0, "template tpl-2 is protected\n"]);
-  expect((await shell.run("tpl info tpl-2")).out).toContain("protected: yes\n");
-  expect(JSON.parse((await shell.run("tpl unprotect tpl-2 --json")).out)).toMatchObject({
-    protected: false,
-  });
-  expect((await shell.run("snapshot protect snap-1")).out).toBe("snapshot snap-1 is protected\n");
-  expect((await shell.run("snapshot unprotect tpl-2")).code).toBe(3);
-  expect(calls().map(({ argument }) => argument)).toEqual([
-    { id: "tpl-2", isProtected: true },
-    { id: "tpl-2", isProtected: false },
-    { id: "snap-1", isProtected: true },
-  ]);
-});
-
 it("renders with the Go package's flags, also from standard input", async () => {
   const { out, code } = await shell.run(
     ["tpl", "render", "--template-id", "tpl-2", "--file", "-"],

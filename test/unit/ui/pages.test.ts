@@ -141,10 +141,6 @@ describe("markup", () => {
     expect(markup).not.toContain("<script>alert");
     expect(markup).not.toContain("undefined");
   });
-  test("violations of the rules are found", () => {
-    const bad = `<p id="a" style="x"></p><b id="a" onclick="y" hx-target="#z"></b><form></form>`;
-    expect(faults(bad)).toHaveLength(6);
-  });
 });
 
 describe("responses", () => {

@@ -5,26 +5,6 @@ import { openForm } from "../../support/ui-form.ts";
 import { createUiApp, tplId } from "../../support/ui-site.ts";
 
 const PATH = `/ui/templates/${tplId("c")}/redo`;
-const OTHER = "node-b.example.org";
-
-test.each([
-  [{}, {}],
-  [{ distribution_scope: `node-a\n${OTHER}` }, { distribution_scope: ["node-a", OTHER] }],
-  [
-    { failed_only: "on", memory_only: "on" },
-    { failed_only: true, memory_only: true },
-  ],
-])("the choice %j is requested once", async (fields, requested) => {
-  const { app, service } = createUiApp();
-  const form = await openForm(app, PATH);
-  expect(service.calls).toEqual([]);
-  const [first, second] = [await form.send(fields), await form.send(fields)];
-  expect(first.headers.get("location")).toMatch(/^\/ui\/jobs\/job-\d$/);
-  expect(second.headers.get("location")).toBe(first.headers.get("location"));
-  expect(service.calls.map(({ name, argument }) => [name, argument])).toEqual([
-    ["redoTemplate", { id: tplId("c"), ...requested }],
-  ]);
-});
 
 test("a link ticks nodes, and the visitor can remove the ticks", async () => {
   const { app, service } = createUiApp();

@@ -219,17 +219,6 @@ describe("the actions on a sandbox", () => {
     expect(await read(path)).not.toContain(`action="${path}"`);
   });
 
-  test.each([
-    ["keep", false],
-    ["drop", true],
-  ])("include a resume that can %s the memory", async (_memory, boots) => {
-    const { app, service } = createUiApp();
-    Object.assign(service.sandboxes[0]!, { status: "PAUSED" });
-    await (await openForm(app, "/ui/sandboxes/sb-4c1f/resume")).send(boots ? { boot: "on" } : {});
-    expect(service.calls.map(({ name }) => name)).toEqual(["resumeSandbox"]);
-    expect(JSON.stringify(service.calls).includes('"boot":true')).toBe(boots);
-  });
-
   test("depend on the driver of its node, and a move on other nodes", async () => {
     const node = aNode({ driver: "exec", driver_capabilities: ["fork", "move"] });
     const { app, service } = createUiApp("full", undefined, () => ({

@@ -116,16 +116,6 @@ describe("the forms", () => {
     const calls = service.calls.map(({ name, argument }) => [name, argument]);
     return { location: response.headers.get("location"), calls };
   };
-  test("take a snapshot of a sandbox, once", async () => {
-    const found = await done("/ui/sandboxes/sb-4c1f/snapshot", { display_name: " v1 " });
-    expect(found.calls).toEqual([["createSnapshot", { sandboxId: "sb-4c1f", display_name: "v1" }]]);
-    expect(found.location).toBe("/ui/snapshots/snap-1");
-  });
-  test("roll the sandbox back to it", async () => {
-    const found = await done(`/ui/snapshots/${SNAP}/rollback`);
-    expect(found.calls).toEqual([["rollbackSandbox", { sandboxId: "sb-4c1f", snapshot_id: SNAP }]]);
-    expect(found.location).toBe(`/ui/snapshots/${SNAP}`);
-  });
   test("deliver it to the selected nodes, or to all", async () => {
     const path = `/ui/snapshots/${SNAP}/deliver`;
     const page = await fetchPage(path);

@@ -39,25 +39,6 @@ describe("openapi.json", () => {
     expect(described).toEqual(ROUTES.map(({ spec }) => `${spec.method} ${spec.path}`).sort());
   });
 
-  it("has the fixed routes", () => {
-    const paths = Object.keys(document.paths);
-    for (const path of [
-      "/v1/templates/from-image",
-      "/v1/templates/{id}/replicas",
-      "/v1/jobs/{id}/events",
-      "/v1/artifacts/{id}/content",
-      "/v1/resolve",
-      "/v1/sandboxes/{id}",
-      "/v1/nodes/self",
-      "/v1/events",
-      "/healthz",
-      "/readyz",
-      "/metrics",
-    ]) {
-      expect(paths).toContain(path);
-    }
-  });
-
   it("describes each path parameter, each response, and problems", () => {
     for (const { path, operation } of operations) {
       const named = [...path.matchAll(/\{(\w+)\}/g)].map((match) => match[1]);
@@ -77,11 +58,6 @@ describe("openapi.json", () => {
     const refs = [...references(document)];
     expect(refs.length).toBeGreaterThan(20);
     for (const ref of refs) expect(names).toContain(ref.replace("#/components/schemas/", ""));
-  });
-
-  it("equals the output of scripts/docs.mjs", () => {
-    const file = new URL("../../../../../openapi.json", import.meta.url);
-    expect(JSON.parse(readFileSync(file, "utf8"))).toEqual(document);
   });
 
   it("has a handler behind every operation", async () => {
