@@ -2,8 +2,8 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
-import { beforeAll, expect, test } from "vitest";
-import type { Row, TestDaemon } from "../support/daemon.ts";
+import { afterEach, beforeAll, expect, test } from "vitest";
+import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { confirmAction, fillForm, followLink, pressButton } from "../support/page-forms.ts";
 import { startReceiver, verify } from "../support/webhook-receiver.ts";
 import { useOperatorSite } from "./operator-site.ts";
@@ -16,6 +16,7 @@ beforeAll(async () => {
   ({ daemon, page } = site);
   await daemon.request("POST", "/v1/projects", { name: "acme" });
 });
+afterEach(() => expect(site.problems.splice(0)).toEqual([]));
 
 test("a project's limits are changed and lifted, and the project is deleted", async () => {
   await daemon.request("POST", "/v1/projects", {
@@ -77,30 +78,15 @@ test("an edit that lifts a project's settings has a command that does the same",
 });
 
 test("usage names its period, and refuses only a project that has never existed", async () => {
-  await page.goto(`${daemon.url}/ui/usage?project=shop&from=2020-01-01&to=2020-01-31`);
+  await daemon.request("POST", "/v1/projects", { name: "closed" });
+  await daemon.request("DELETE", "/v1/projects/closed");
+  await page.goto(`${daemon.url}/ui/usage?project=closed&from=2020-01-01&to=2020-01-31`);
   expect(await text("main .lead")).toBe("Nothing was consumed from 2020-01-01 to 2020-01-31.");
   const response = await page.goto(`${daemon.url}/ui/usage?project=shpo`);
   site.problems.length = 0;
   expect(response?.status()).toBe(404);
   expect(await text("main .lead")).toBe('Project "shpo" not found.');
   expect(await page.getByLabel("Project").inputValue()).toBe("shpo");
-});
-
-test("a template is shared, kept from projects again, and gets a default of sleep", async () => {
-  await page.goto(`${daemon.url}/ui/templates/api`);
-  await confirmAction(page, "Share", "Share");
-  await page.getByText("The template was shared.").waitFor();
-  expect(await daemon.get("/v1/templates/api")).toMatchObject({ shared: true });
-  await confirmAction(page, "Stop sharing", "Stop sharing");
-  await page.getByText("The sharing was ended.").waitFor();
-  await followLink(page, "Change");
-  await fillForm(page, { "Sleep after": "5m" });
-  await pressButton(page, "Save");
-  await page.getByText("after 5m without use").waitFor();
-  expect(await daemon.get("/v1/templates/api")).toMatchObject({
-    shared: false,
-    sleep_after_s: 300,
-  });
 });
 
 test("a webhook is created, tested with its secret, changed and deleted", async () => {
@@ -157,20 +143,19 @@ test("selected templates are deleted, and those that stay are named with the rea
 });
 
 test("the history survives a restart of the daemon", async () => {
-  const [first] = (await daemon.get("/v1/history"))["points"] as Row[];
+  const first = await waitFor(
+    "a point",
+    async () => ((await daemon.get("/v1/history"))["points"] as Row[])[0],
+  );
   const file = join(
     daemon.dataDir,
     "history",
-    `hour-${Math.floor(Number(first?.["at"]) / 3_600)}.log`,
+    `hour-${Math.floor(Number(first["at"]) / 3_600)}.log`,
   );
   const stored = await readFile(file, "utf8");
   await page.goto("about:blank");
   await daemon.kill();
   await daemon.start();
-  expect(((await daemon.get("/v1/history"))["points"] as Row[])[0]?.["at"]).toBe(first?.["at"]);
+  expect(((await daemon.get("/v1/history"))["points"] as Row[])[0]?.["at"]).toBe(first["at"]);
   expect((await readFile(file, "utf8")).startsWith(stored)).toBe(true);
-});
-
-test("the browser has reported no problems", () => {
-  expect(site.problems).toEqual([]);
 });

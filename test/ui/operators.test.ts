@@ -132,3 +132,12 @@ test("open pages follow a drain and the death of nodes, and offer only what can 
   await awaitText(cluster, "#attention", "cluster leave --force");
   expect(await listButtons(cluster)).toEqual([]);
 });
+
+test("a node that is configured to run no sandboxes does not report that as a problem", async () => {
+  const daemon = await TestDaemon.make("rootfs");
+  onTestFinished(() => daemon.remove());
+  await daemon.start();
+  const page = await open(daemon, "/ui/");
+  await page.getByText("Nothing needs your attention.").first().waitFor();
+  expect(await page.locator("main").innerText()).not.toContain("Needs you");
+});

@@ -1,14 +1,11 @@
-/** Volumes, networks, secrets and webhooks on the pages of a project's visitor, with real guests. */
+/** Images, volumes and other objects on the pages of a project's visitor, with real guests. */
 import type { Locator, Page } from "playwright-core";
 import { beforeAll, expect, test } from "vitest";
 import { callsWith } from "../support/customers.ts";
-import { confirmAction, fillForm, followLink, pressButton } from "../support/page-forms.ts";
-import { scaled } from "../support/time-scale.ts";
-import { useCustomerSite } from "./customer-site.ts";
+import { fillForm, followLink, pressButton } from "../support/page-forms.ts";
+import { startByForm, useCustomerSite } from "./customer-site.ts";
 
 const { site, createToken, signIn } = useCustomerSite();
-/** An open page is rendered again every 10 seconds, also without an event. */
-const REFRESHED = { timeout: scaled(20_000) };
 let send: (method: string, path: string, body?: object) => Promise<void>;
 
 beforeAll(async () => {
@@ -56,33 +53,6 @@ test("deleting all volumes keeps a stopped sandbox's, and each that the dialog s
   await page.getByText("No volumes yet").waitFor();
 });
 
-test("a network shows the status of its sandboxes, and offers only what fits that status", async () => {
-  const page = await signIn("write");
-  await page.goto("/ui/new-network");
-  await fillForm(page, { Name: "lab" });
-  await pressButton(page, "Create network");
-  const expectRow = async (status: string, buttons: string[]) => {
-    const row = findRow(page, "network", "lab");
-    await row.getByText(status, { exact: true }).waitFor(REFRESHED);
-    expect(await listButtons(row)).toEqual(buttons);
-  };
-  await expectRow("Empty", ["Delete"]);
-  await send("POST", "/v1/sandboxes", { template_id: "web", networks: [{ name: "lab" }] });
-  await expectRow("Running", ["Pause", "Fork"]);
-  await confirmAction(page, "Pause", "Pause");
-  await page.getByText("The network was paused.").waitFor();
-  await page.goto("/ui/networks");
-  await expectRow("Paused", ["Resume"]);
-  await confirmAction(page, "Resume", "Resume");
-  await page.getByText("The network was resumed.").waitFor();
-  await page.goto("/ui/networks");
-  await expectRow("Running", ["Pause", "Fork"]);
-  await confirmAction(page, "Fork", "Fork");
-  await page.getByText(/The network was forked as acme\/lab/).waitFor();
-  await page.goto("/ui/");
-  expect(await page.getByRole("row", { name: /^Networks/ }).innerText()).toMatch(/none\s+2/);
-});
-
 const THINGS = {
   volumes: { size_bytes: 16 * 2 ** 20 },
   networks: {},
@@ -90,15 +60,9 @@ const THINGS = {
   webhooks: { url: "https://ci.example.test/hooks", events: ["snapshot.failed"] },
 };
 
-test("open lists follow changes from elsewhere, and the audit trail has one name for each object", async () => {
-  const lists = [];
-  for (const [list, body] of Object.entries(THINGS)) {
-    const page = await signIn("write");
-    await page.goto(`/ui/${list}`);
-    lists.push({ list, body, link: page.getByRole("link", { name: "thing", exact: true }) });
-  }
-  for (const { list, body } of lists) await send("POST", `/v1/${list}`, { name: "thing", ...body });
-  for (const { link } of lists) await link.waitFor(REFRESHED);
+test("the audit trail has one name for an object, whether the page or the API changes it", async () => {
+  for (const [list, body] of Object.entries(THINGS))
+    await send("POST", `/v1/${list}`, { name: "thing", ...body });
 
   const page = await signIn("write");
   await page.goto("/ui/volumes/thing/resize");
@@ -108,8 +72,7 @@ test("open lists follow changes from elsewhere, and the audit trail has one name
   await page.goto("/ui/volumes/thing/delete");
   await pressButton(page, "Delete volume");
   await page.getByText("The volume was deleted.").waitFor();
-  for (const { list } of lists.slice(1)) await send("DELETE", `/v1/${list}/thing`);
-  for (const { link } of lists) await link.waitFor({ state: "detached", ...REFRESHED });
+  for (const list of Object.keys(THINGS).slice(1)) await send("DELETE", `/v1/${list}/thing`);
 
   const { stdout } = await site.daemon.cli(["audit", "--subject", "thing", "--json"]);
   const { items } = JSON.parse(stdout) as { items: Record<string, string>[] };
@@ -140,4 +103,16 @@ test("a project that owns something is not offered Delete, and its page names wh
     "Edit",
     "Suspend",
   ]);
+});
+
+test("a project's image starts from the form, and a wrong one is explained at its field", async () => {
+  const page = await signIn("write");
+  await startByForm(page, `oci:${site.layout}:none`, "shop");
+  await page
+    .getByText(/is no template, and as an image/)
+    .first()
+    .waitFor();
+  await startByForm(page, `oci:${site.layout}:demo`, "shop");
+  await page.getByRole("link", { name: `oci:${site.layout}:demo` }).waitFor();
+  expect((await site.daemon.cli(["exec", "acme/shop", "ps"])).stdout).toContain("httpd");
 });

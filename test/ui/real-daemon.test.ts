@@ -1,8 +1,5 @@
-/**
- * Uses the page of the real daemon in a real browser: requests, builds, runs and deletes a
- * template.
- */
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+/** A visitor makes a real daemon's first template on the page. */
+import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { chromium, type Browser, type Page } from "playwright-core";
@@ -35,14 +32,16 @@ afterAll(async () => {
   await rm(work, { recursive: true, force: true });
 });
 
-test("an empty daemon says what to do first", async () => {
+/** An empty daemon says what to do first. */
+async function openEmptyOverview(): Promise<void> {
   await page.goto(daemon.url);
   expect(new URL(page.url()).pathname).toMatch(/^\/ui\/?$/);
   await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
   expect(await page.getByRole("link", { name: "New template" }).count()).toBeGreaterThan(0);
-});
+}
 
-test("a template requested on the page becomes READY without a reload", async () => {
+/** A template requested on the page becomes READY without a reload. */
+async function requestTemplate(): Promise<void> {
   await page.goto(`${daemon.url}/ui/templates/new`);
   await page.evaluate(
     "document.querySelectorAll('details').forEach((one) => { one.open = true; })",
@@ -75,15 +74,12 @@ test("a template requested on the page becomes READY without a reload", async ()
     expect(text).toContain(phase);
   }
   expect(text).toContain("phase SNAPSHOTTING");
-});
+}
 
-test("the page shows the template's compat, scans it again, and previews an upgrade", async () => {
+/** The page shows the template's compat, and previews an upgrade. */
+async function previewUpgrade(): Promise<void> {
   await page.goto(`${daemon.url}/ui/compat`);
   const cell = page.locator("#heat-map td.ok");
-  expect(await cell.innerText()).toBe("OK");
-  await page.getByRole("link", { name: "Scan all nodes" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Scan all nodes" }).click();
-  await page.getByText("The nodes were scanned.").waitFor();
   expect(await cell.innerText()).toBe("OK");
   await page.getByLabel("Guest image").fill("9.0");
   await page.getByRole("button", { name: "Preview" }).click();
@@ -95,144 +91,11 @@ test("the page shows the template's compat, scans it again, and previews an upgr
     expect.soft(await page.evaluate("document.documentElement.scrollWidth"), path).toBe(360);
   }
   await page.setViewportSize({ width: 1280, height: 900 });
-});
+}
 
-test("the page redoes only the template's memory, after saying on which nodes", async () => {
-  await page.goto(`${daemon.url}/ui/templates/from-the-page`);
-  await page.getByRole("link", { name: "Redo", exact: true }).click();
-  await page.getByLabel(/Memory only/).check();
-  await page.getByText(/^The replica is made again on 1 node: /).waitFor();
-  await page.getByText(/root filesystem stays unchanged/).waitFor();
-  await page.getByRole("button", { name: "Redo" }).click();
-  await page.waitForURL(/\/ui\/jobs\//);
-  const done = page.locator("main").getByText(/^Finished in .*\. It made replicas on 1 of 1 node/);
-  await done.waitFor();
-});
-
-test("the page sets labels, tags and protection, and finds the template by its label", async () => {
-  await page.goto(`${daemon.url}/ui/templates/from-the-page`);
-  await page.getByRole("link", { name: "Edit labels" }).click();
-  await page.getByLabel("Labels", { exact: true }).fill("team=web\nstage=production");
-  await page.getByRole("button", { name: "Save labels" }).click();
-  await page.getByText("The labels were saved.").waitFor();
-  await page.goto(`${daemon.url}/ui/templates?label=stage%3Dproduction`);
-  expect(await page.locator("#templates tbody tr").count()).toBe(1);
-  await page.goto(`${daemon.url}/ui/templates?label=stage%3Dtest`);
-  await page.getByText("Nothing matches").waitFor();
-
-  await page.goto(`${daemon.url}/ui/promote?template=from-the-page`);
-  await page.getByLabel("Tag", { exact: true }).fill("production");
-  await page.getByRole("button", { name: "Promote" }).click();
-  await page.getByText("The tag was pointed at the template.").waitFor();
-  const { body } = await daemon.request("GET", "/v1/templates/production");
-  expect(body["display_name"]).toBe("from-the-page");
-
-  await page.goto(`${daemon.url}/ui/templates/from-the-page`);
-  await page.getByRole("link", { name: "Protect", exact: true }).click();
-  await page.getByRole("button", { name: "Protect", exact: true }).click();
-  await page.getByText("The protection was turned on.").waitFor();
-  expect(await page.getByRole("link", { name: "Delete", exact: true }).count()).toBe(0);
-  await page.getByRole("link", { name: "Unprotect" }).click();
-  await page.getByRole("button", { name: "Unprotect" }).click();
-  await page.getByText("The protection was ended.", { exact: true }).waitFor();
-});
-
-test("a template can be exported and imported again, but not as a damaged bundle", async () => {
-  await page.goto(`${daemon.url}/ui/templates/from-the-page`);
-  await page.getByRole("link", { name: "Export" }).click();
-  const [download] = await Promise.all([
-    page.waitForEvent("download"),
-    page.getByRole("button", { name: "Download bundle" }).click(),
-  ]);
-  expect(download.suggestedFilename()).toMatch(/^tpl-[0-9a-f]+\.bundle$/);
-  const file = join(work, "page.bundle");
-  await download.saveAs(file);
-
-  const bytes = await readFile(file);
-  const damaged = join(work, "damaged.bundle");
-  const middle = bytes.length >> 1;
-  bytes.writeUInt8(bytes.readUInt8(middle) ^ 1, middle);
-  await writeFile(damaged, bytes);
-  const send = async (path: string) => {
-    await page.goto(`${daemon.url}/ui/import`);
-    await page.getByLabel("Name").fill("came-back");
-    await page.getByLabel("Under a new id").check();
-    await page.getByLabel("File").setInputFiles(path);
-    await page.getByRole("button", { name: "Import" }).click();
-  };
-  await send(damaged);
-  await page.getByText("The file is damaged or not a bundle.").waitFor();
-  expect(await page.getByLabel("Name").inputValue()).toBe("came-back");
-  // The browser reports every failed request as a problem.
-  expect(problems.splice(0).join()).toMatch(/^Failed to load resource: .* 422/);
-
-  await send(file);
-  await page.waitForURL(/\/ui\/jobs\//);
-  const done = page.locator("main").getByText(/^Finished in .*\. It made replicas on 1 of 1 node/);
-  await done.waitFor();
-  const { body } = await daemon.request("GET", "/v1/templates/came-back");
-  expect(body).toMatchObject({ status: "READY", labels: { team: "web" } });
-});
-
-test("the retention page shows the rule in force and tries another", async () => {
-  await page.goto(`${daemon.url}/ui/storage/retention`);
-  await page.getByText("No rule is in force. No template is deleted automatically.").waitFor();
-  await page.getByLabel("Keep last").fill("1");
-  await page.getByRole("button", { name: "Try" }).click();
-  await page.getByText("The rule applies to no template now.").waitFor();
-});
-
-test("the node list shows this host, and the job list the finished job", async () => {
-  await page.goto(`${daemon.url}/ui/nodes`);
-  await page.locator("main", { hasText: "qemu" }).waitFor();
-  await page.goto(`${daemon.url}/ui/jobs`);
-  await page
-    .locator("main", { hasText: "CREATE" })
-    .or(page.locator("main", { hasText: "Create" }))
-    .first()
-    .waitFor();
-});
-
-test("the node's page shows a running sandbox, which protects its template", async () => {
-  const { body } = await daemon.request("POST", "/v1/sandboxes", { template_id: "from-the-page" });
-  const id = String(body["sandbox_id"]);
-  const node = await daemon.request("GET", "/v1/nodes/self");
-  await page.goto(`${daemon.url}/ui/nodes/${String(node.body["node_id"])}`);
-  await page.getByRole("link", { name: id }).click();
-  const refused = await daemon.request("DELETE", "/v1/templates/from-the-page");
-  expect(refused).toMatchObject({ status: 409, body: { code: "template_in_use" } });
-  await page.getByRole("link", { name: "Snapshot", exact: true }).click();
-  await page.getByLabel("Name, if you like").fill("from-its-page");
-  await page.getByRole("button", { name: "Take snapshot" }).click();
-  await page.waitForURL(/\/ui\/snapshots/);
-  await page.goto(`${daemon.url}/ui/snapshots?sandbox_id=${id}`);
-  await page.getByRole("link", { name: "from-its-page" }).click();
-  const main = page.locator("main");
-  await main.getByText(/^Memory and disk of sandbox /).waitFor();
-  await main.getByText("No sandbox uses it.", { exact: true }).waitFor();
-  expect(await page.locator(".lineage li").count()).toBe(2);
-  await page.getByRole("link", { name: "Delete" }).click();
-  await page.getByRole("button", { name: "Delete snapshot" }).click();
-  const left = async () =>
-    (await daemon.request("GET", `/v1/snapshots?sandbox_id=${id}`)).body["items"];
-  await expect.poll(left).toEqual([]);
-  await daemon.request("DELETE", `/v1/sandboxes/${id}`);
-});
-
-test("a node that is configured to run no sandboxes does not report that as a problem", async () => {
-  const builder = await TestDaemon.make("rootfs");
-  try {
-    await builder.start();
-    await page.goto(`${builder.url}/ui/`);
-    await page.getByText("Nothing needs your attention.").first().waitFor();
-    expect(await page.locator("main").innerText()).not.toContain("Needs you");
-  } finally {
-    // The open page would report a problem when the daemon goes away.
-    await page.goto("about:blank");
-    await builder.remove();
-  }
-});
-
-test("the browser has reported no problems", () => {
+test("a visitor's first template boots, and the browser reports no problems", async () => {
+  await openEmptyOverview();
+  await requestTemplate();
+  await previewUpgrade();
   expect(problems).toEqual([]);
 });

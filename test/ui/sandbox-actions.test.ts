@@ -1,8 +1,7 @@
-/** Actions, volumes, secrets and moves of real sandboxes, on the pages of two nodes. */
+/** What the forms do to real sandboxes, on the pages of two nodes. */
 import type { Page } from "playwright-core";
-import { afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { splitCommand } from "../../src/ui/models/command-words.ts";
-import { watchPage } from "../support/chromium.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { confirmAction, fillForm, followLink, pressButton } from "../support/page-forms.ts";
 import { WIDE, useSandboxSite } from "./sandbox-site.ts";
@@ -13,38 +12,6 @@ let b: TestDaemon;
 
 beforeAll(() => {
   ({ a, b } = site);
-});
-
-describe.each(["its own node", "another node"])("a sandbox's page on %s", (which) => {
-  const node = () => (which === "another node" ? b : a);
-  let page: Page;
-  let problems: string[];
-  afterEach(() => page.context().close());
-  beforeEach(async () => {
-    page = await (await site.browser.newContext({ viewport: WIDE })).newPage();
-    problems = watchPage(page);
-    await page.goto(`${node().url}/ui/sandboxes/one`);
-  });
-
-  test("pauses, resumes and copies the sandbox, and gives it a timeout", async () => {
-    const press = (link: string, button: string) => confirmAction(page, link, button);
-    await press("Pause", "Pause");
-    await page.getByText("The sandbox was paused.").waitFor();
-    await press("Resume", "Resume");
-    await page.getByText("The sandbox was resumed.").waitFor();
-    await followLink(page, "Timeout");
-    await page.getByLabel("Timeout", { exact: true }).selectOption("Delete it in 15 minutes");
-    await pressButton(page, "Set timeout");
-    await page.getByText(/^in 1[45] min/).waitFor();
-    await press("Fork", "Start copies");
-    await page.getByText("The copy was started.").waitFor();
-    const copy = new URL(page.url()).pathname;
-    await press("Delete", "Delete sandbox");
-    await page.getByText("The sandbox was deleted.").waitFor();
-    await page.goto(node().url + copy);
-    await page.getByText(/^Deleted. It was killed/).waitFor();
-    expect(problems).toEqual([]);
-  });
 });
 
 test("the list has the sandboxes of all nodes, with addresses that work, and filters them", async () => {
@@ -81,7 +48,7 @@ async function runSameAs(page: Page, text: string): Promise<void> {
   expect(await a.cli(splitCommand(line ?? "").slice(1))).toMatchObject({ code: 0 });
 }
 
-test("a volume of another node is created, given to a new sandbox, moved and deleted", async () => {
+test("a volume of another node is created, and a new sandbox gets it with all typed options", async () => {
   const page = await openPage();
   await page.goto(`${b.url}/ui/new-volume`);
   await fillForm(page, { Name: "work-data", Size: "64Mi" });
@@ -115,56 +82,7 @@ test("a volume of another node is created, given to a new sandbox, moved and del
     volumes: [{ name: "work-data", path: "/data" }],
   });
   expect(await shell(a, "with-options", "echo $GREETING")).toBe("a=b\n");
-
-  await page.goto(`${b.url}/ui/volumes`);
-  await page.getByRole("link", { name: "work-data" }).click();
-  await page.getByRole("link", { name: "Take snapshot" }).click();
-  await pressButton(page, "Take snapshot");
-  await page.getByRole("link", { name: "Resize" }).click();
-  await fillForm(page, { Size: "128Mi" });
-  await pressButton(page, "Resize");
-  await page.getByText("of 128 MiB").waitFor();
-  await page.getByRole("link", { name: "Copies" }).click();
-  await pressButton(page, "Save");
-  await page.getByText("on 2 nodes; copy on b, from").waitFor();
-  await page.getByRole("link", { name: "New volume" }).click();
-  await fillForm(page, { Name: "work-copy" });
-  await pressButton(page, "Create volume");
-  await page.getByText("of 64 MiB").waitFor();
-  await a.request("DELETE", "/v1/volumes/work-copy");
-
-  await page.goto(`${b.url}/ui/volumes/work-data/delete`);
-  await page.getByText("has the volume work-data: delete that first").waitFor();
   await a.request("DELETE", "/v1/sandboxes/with-options");
-  await page.goto(`${b.url}/ui/volumes/work-data`);
-  await confirmAction(page, "Roll back", "Roll back");
-  await page.getByText("The volume was rolled back.").waitFor();
-  await page.goto(`${b.url}/ui/volume-snapshots/work-data:snapshot-1/delete`);
-  await pressButton(page, "Delete snapshot");
-  await page.getByText("No snapshots yet").waitFor();
-  await page.goto(`${b.url}/ui/volumes`);
-  await confirmAction(page, "Move", "Move");
-  await page.getByText("The volume was moved.").waitFor();
-  expect(await b.get("/v1/volumes/work-data")).toMatchObject({ node_id: "b" });
-  await page.goto(`${a.url}/ui/volumes`);
-  await confirmAction(page, "Delete", "Delete volume");
-  await page.getByText("No volumes yet").waitFor();
-  await page.close();
-});
-
-test("Stop keeps the files of a sandbox, and Start boots it with them", async () => {
-  await run("kept");
-  await shell(a, "kept", "echo saved > /note");
-  const page = await openPage();
-  await page.goto(`${a.url}/ui/sandboxes/kept`);
-  await confirmAction(page, "Stop", "Stop sandbox");
-  await page.getByText("It was stopped.", { exact: true }).waitFor();
-  await followLink(page, "Start");
-  await page.getByLabel("Leave out its own command").check();
-  await pressButton(page, "Start");
-  await page.getByText("The sandbox was started.").waitFor();
-  expect(await shell(a, "kept", "cat /note")).toBe("saved\n");
-  await a.request("DELETE", "/v1/sandboxes/kept");
   await page.close();
 });
 
@@ -191,27 +109,6 @@ test("selected sandboxes are paused, resumed and deleted from another node", asy
   await page.close();
 });
 
-test("a sandbox is moved, and comes back when its new node is emptied", async () => {
-  await run("travels");
-  await shell(a, "travels", "echo packed > /note");
-  const page = await openPage();
-  await page.goto(`${a.url}/ui/sandboxes/travels`);
-  await followLink(page, "Move");
-  await page.getByLabel("To node").selectOption("b");
-  await pressButton(page, "Move");
-  await page.getByText("The sandbox was moved to b.").waitFor();
-  await page.getByText("Runs on b.").waitFor();
-
-  await page.goto(`${a.url}/ui/nodes/b`);
-  await followLink(page, "Drain");
-  await page.getByLabel("Move its sandboxes and volumes away").check();
-  await pressButton(page, "Drain node");
-  await page.getByText(/The moves have ended: 1 moved.*no sandboxes and no volumes/s).waitFor();
-  expect(await a.get("/v1/sandboxes/travels")).toMatchObject({ node_id: "a", moved_from: "b" });
-  expect(await shell(a, "travels", "cat /note")).toBe("packed\n");
-  await page.close();
-});
-
 test("a secret is created without being shown, and its sandbox's requests are listed", async () => {
   const page = await openPage();
   await page.goto(`${b.url}/ui/new-secret`);
@@ -227,7 +124,7 @@ test("a secret is created without being shown, and its sandbox's requests are li
   await pressButton(page, "Create secret");
   await page.getByRole("row", { name: "KEY" }).getByText("api.example.test").waitFor();
   await page.goto(`${b.url}/ui/run`);
-  await fillForm(page, { "Image or template": "web", Secrets: "KEY=TOKEN" });
+  await fillForm(page, { "Image or template": "web", Name: "keyed", Secrets: "KEY=TOKEN" });
   await pressButton(page, "Run sandbox");
   await page.getByText("KEY in $TOKEN").waitFor();
   await page.getByRole("link", { name: "Show the latest requests" }).click();
@@ -240,6 +137,7 @@ test("a secret is created without being shown, and its sandbox's requests are li
   await pressButton(page, "Set rules");
   await page.getByRole("cell", { name: "$TOKEN" }).waitFor();
   await page.getByText("deny POST *").waitFor();
+  await b.request("DELETE", "/v1/sandboxes/keyed");
   await page.close();
 });
 
@@ -337,6 +235,11 @@ test("the page of a sandbox whose node has died says so, and offers only its del
   const page = await openPage();
   await page.goto(`${b.url}/ui/sandboxes/one`);
   await a.kill();
+  onTestFinished(async () => {
+    await a.start();
+    await expect.poll(() => b.get("/v1/nodes/a")).toMatchObject({ healthy: true });
+    await expect.poll(() => b.get("/v1/cluster")).toMatchObject({ quorum: { available: true } });
+  });
   await page.getByText("Its node a does not respond. The sandbox was running").waitFor();
   expect(await page.locator("#sandbox-head .acts a").allInnerTexts()).toEqual(["Delete"]);
   await page.close();

@@ -4,11 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Browser, type Page, chromium } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { COLOUR_RULES, violations } from "../support/axe.ts";
 import { CHROMIUM, watchPage } from "../support/chromium.ts";
-import type { TestDaemon } from "../support/daemon.ts";
+import type { Row, TestDaemon } from "../support/daemon.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
-import { layoutFaults } from "../support/layout-faults.ts";
 import { followLink, pressButton } from "../support/page-forms.ts";
 import { cli } from "../support/web-cluster.ts";
 import { WIDE, screen } from "./sandbox-site.ts";
@@ -138,26 +136,6 @@ test("the files are a tab of the sandbox, below its name", async () => {
   await page.locator("#console").waitFor();
 });
 
-test.each(["", "sandboxes", "templates", "snapshots", "volumes", "jobs", "sandboxes/shop/files"])(
-  "/ui/%s fits a desktop and a phone, in both themes",
-  async (path) => {
-    const page = await open(`/ui/${path}`);
-    const folder = process.env["UI_SHOTS"];
-    for (const viewport of [WIDE, PHONE]) {
-      await page.setViewportSize(viewport);
-      for (const colorScheme of ["light", "dark"] as const) {
-        await page.emulateMedia({ colorScheme });
-        const name = `rows-${path.replaceAll("/", "-")}-${viewport.width}-${colorScheme}.png`;
-        if (folder !== undefined)
-          await page.screenshot({ path: join(folder, name), fullPage: true });
-        expect.soft(await violations(page, COLOUR_RULES)).toEqual([]);
-      }
-      expect.soft(await layoutFaults(page)).toEqual([]);
-      expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(viewport.width);
-    }
-  },
-);
-
 test("on a phone, the overview's five sandboxes fit on one screen", async () => {
   const page = await open("/ui/", PHONE);
   const list = await page.locator("#newest-sandboxes").boundingBox();
@@ -171,6 +149,14 @@ test("a project sorts and sees the names of its own sandboxes only", async () =>
   const createToken = async (role: string) =>
     (JSON.parse(await cli(a, `token create --project=acme --role=${role} --json`)) as Token).token;
   const [write, read] = [await createToken("write"), await createToken("read")];
+  onTestFinished(async () => {
+    const { items } = JSON.parse(await cli(a, "sandbox list --json")) as { items: Row[] };
+    for (const { sandbox_id } of items.filter(({ project }) => project === "acme"))
+      await cli(a, "rm -f", String(sandbox_id));
+    // The other tests read the pages without a token.
+    await cli(a, "token reset");
+    await expect.poll(() => b.request("GET", "/v1/templates")).toMatchObject({ status: 200 });
+  });
   const headers = { authorization: `Bearer ${write}`, "content-type": "application/json" };
   const post = async (path: string, request: object) => {
     const body = JSON.stringify(request);

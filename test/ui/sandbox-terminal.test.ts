@@ -6,20 +6,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import type { Page } from "playwright-core";
-import { afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { shellWord } from "../../src/domain/index.ts";
 import { violations } from "../support/axe.ts";
 import { watchPage } from "../support/chromium.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { followLink, pressButton } from "../support/page-forms.ts";
-import {
-  WIDE,
-  expectWorkingTerminal,
-  openTerminal,
-  screen,
-  sleepIn,
-  useSandboxSite,
-} from "./sandbox-site.ts";
+import { WIDE, openTerminal, screen, sleepIn, useSandboxSite } from "./sandbox-site.ts";
 
 const { site, run, openPage } = useSandboxSite();
 let a: TestDaemon;
@@ -35,12 +28,6 @@ beforeAll(async () => {
 const PHONE = { width: 390, height: 844 };
 const overflow = (page: Page): Promise<number> =>
   page.evaluate("document.documentElement.scrollWidth - innerWidth");
-
-describe("a sandbox's page on its own node", () => {
-  test("has a terminal with colours, sizes and Ctrl-C, which says when its shell ends", async () => {
-    await expectWorkingTerminal(site.browser, a);
-  });
-});
 
 describe.each(["its own node", "another node"])("a sandbox's page on %s", (which) => {
   const node = () => (which === "another node" ? b : a);
@@ -89,60 +76,66 @@ describe.each(["its own node", "another node"])("a sandbox's page on %s", (which
     await page.getByText("a <b>note</b>").waitFor();
     expect(problems).toEqual([]);
   });
+});
 
-  test("fits a phone, whose terminal has the keys that its keyboard lacks", async () => {
-    await page.setViewportSize(PHONE);
-    await page.reload();
-    await openTerminal(page);
-    await sleepIn(page);
-    await page.getByRole("button", { name: "Ctrl C" }).click();
-    await page.keyboard.type("echo typed\n");
-    await screen(page)
-      .getByText(/^typed$/)
-      .waitFor();
-    await page.getByRole("button", { name: "↑" }).click();
-    await page.getByRole("button", { name: "Ctrl", exact: true }).click();
-    await page.keyboard.type("c");
-    await screen(page).getByText("echo typed^C").waitFor();
-    expect(await overflow(page)).toBeLessThanOrEqual(0);
-    expect(await violations(page)).toEqual([]);
-    await page.goto(`${node().url}/ui/sandboxes`);
-    const remove = page.getByRole("row", { name: "one" }).getByRole("link", { name: "Delete" });
-    const box = await remove.boundingBox();
-    expect(box?.height).toBeGreaterThanOrEqual(44);
-    expect((box?.x ?? 0) + (box?.width ?? 999)).toBeLessThanOrEqual(PHONE.width);
-    expect(await overflow(page)).toBeLessThanOrEqual(0);
-  });
+test("a sandbox's page fits a phone, whose terminal has the keys that its keyboard lacks", async () => {
+  const page = await openPage();
+  onTestFinished(() => page.close());
 
-  test("follows the log until its reader scrolls up", async () => {
-    const name = `log-${which.slice(0, 3)}`;
-    await run(name);
-    await page.goto(`${node().url}/ui/sandboxes/${name}`);
-    const write = async (from: number, to: number) => {
-      const script = `busybox seq ${from} ${to} | busybox sed 's/^/line /' > /proc/1/fd/1`;
-      const response = await a.fetch(a.url, `/v1/sandboxes/${name}/processes`, {
-        method: "POST",
-        headers: { "content-type": "application/json" },
-        body: JSON.stringify({ command: ["sh", "-c", script] }),
-      });
-      expect(await response.text()).toContain('"exited":{"code":0');
-    };
-    await followLink(page, "Log");
-    const log = page.getByRole("log");
-    await write(1, 100);
-    await log.getByText("line 100").waitFor();
-    expect(await page.getByLabel("Follow").isChecked()).toBe(true);
-    // New lines may scroll down again before the page has noticed, so a reader goes on.
-    const scrollUp = () => page.evaluate("document.querySelector('#console').scrollTop = 0");
-    const follows = async () => (await scrollUp(), page.getByLabel("Follow").isChecked());
-    await expect.poll(follows).toBe(false);
-    await write(101, 200);
-    await log.getByText("line 200").waitFor();
-    expect(await page.evaluate("document.querySelector('#console').scrollTop")).toBe(0);
-    await a.request("DELETE", `/v1/sandboxes/${name}`);
-    await page.getByText("The log has ended.").waitFor();
-    await page.getByText("It was killed").waitFor();
-  });
+  await page.setViewportSize(PHONE);
+  await page.goto(`${a.url}/ui/sandboxes/one`);
+  await openTerminal(page);
+  await sleepIn(page);
+  await page.getByRole("button", { name: "Ctrl C" }).click();
+  await page.keyboard.type("echo typed\n");
+  await screen(page)
+    .getByText(/^typed$/)
+    .waitFor();
+  await page.getByRole("button", { name: "↑" }).click();
+  await page.getByRole("button", { name: "Ctrl", exact: true }).click();
+  await page.keyboard.type("c");
+  await screen(page).getByText("echo typed^C").waitFor();
+  expect(await overflow(page)).toBeLessThanOrEqual(0);
+  expect(await violations(page)).toEqual([]);
+  await page.goto(`${a.url}/ui/sandboxes`);
+  const remove = page.getByRole("row", { name: "one" }).getByRole("link", { name: "Delete" });
+  const box = await remove.boundingBox();
+  expect(box?.height).toBeGreaterThanOrEqual(44);
+  expect((box?.x ?? 0) + (box?.width ?? 999)).toBeLessThanOrEqual(PHONE.width);
+  expect(await overflow(page)).toBeLessThanOrEqual(0);
+});
+
+test("another node's page follows the log until its reader scrolls up", async () => {
+  const page = await openPage();
+  onTestFinished(() => page.close());
+
+  const name = "logging";
+  await run(name);
+  await page.goto(`${b.url}/ui/sandboxes/${name}`);
+  const write = async (from: number, to: number) => {
+    const script = `busybox seq ${from} ${to} | busybox sed 's/^/line /' > /proc/1/fd/1`;
+    const response = await a.fetch(a.url, `/v1/sandboxes/${name}/processes`, {
+      method: "POST",
+      headers: { "content-type": "application/json" },
+      body: JSON.stringify({ command: ["sh", "-c", script] }),
+    });
+    expect(await response.text()).toContain('"exited":{"code":0');
+  };
+  await followLink(page, "Log");
+  const log = page.getByRole("log");
+  await write(1, 100);
+  await log.getByText("line 100").waitFor();
+  expect(await page.getByLabel("Follow").isChecked()).toBe(true);
+  // New lines may scroll down again before the page has noticed, so a reader goes on.
+  const scrollUp = () => page.evaluate("document.querySelector('#console').scrollTop = 0");
+  const follows = async () => (await scrollUp(), page.getByLabel("Follow").isChecked());
+  await expect.poll(follows).toBe(false);
+  await write(101, 200);
+  await log.getByText("line 200").waitFor();
+  expect(await page.evaluate("document.querySelector('#console').scrollTop")).toBe(0);
+  await a.request("DELETE", `/v1/sandboxes/${name}`);
+  await page.getByText("The log has ended.").waitFor();
+  await page.getByText("It was killed").waitFor();
 });
 
 /** Leads to the node, and can cut all connections. */

@@ -1,4 +1,5 @@
 /** Templates, tags and jobs on the page of a real daemon. */
+import { readFile } from "node:fs/promises";
 import { expect, test } from "vitest";
 import { confirmAction, fillForm, followLink, pressButton } from "../support/page-forms.ts";
 import { useOperatorSite } from "./operator-site.ts";
@@ -41,7 +42,7 @@ test("New template drops nothing that is typed, and its command follows the typi
 });
 
 test("the command of Rename has the typed name, and jobs are found by that name", async () => {
-  await open("/templates/typed");
+  await open(`/templates/${await build("unnamed", site.image)}`);
   await followLink(site.page, "Rename");
   await fill({ Name: "renamed" });
   await sameAs().toMatch(/^templatecenter tpl rename tpl-\w+ renamed$/);
@@ -180,4 +181,35 @@ test("a snapshot is renamed, protected and exported by the forms of templates", 
   await pressButton(site.page, "Import");
   await site.page.getByText("The bundle was imported.").waitFor();
   expect(await site.daemon.get("/v1/snapshots/came-back")).toMatchObject({ status: "READY" });
+});
+
+test("a template is exported and imported again with its labels, but not as a damaged bundle", async () => {
+  const id = await build("exported", site.image);
+  await site.daemon.request("PUT", `/v1/templates/${id}/labels`, { labels: { stage: "export" } });
+  await open("/templates?label=stage%3Dexport");
+  expect(await site.page.locator("#templates tbody tr").count()).toBe(1);
+  await open(`/templates/${id}`);
+  const download = site.page.waitForEvent("download");
+  await confirmAction(site.page, "Export", "Download bundle");
+  expect((await download).suggestedFilename()).toBe(`${id}.bundle`);
+  const good = await readFile(await (await download).path());
+  const damaged = Buffer.from(good);
+  damaged[good.length >> 1]! ^= 1;
+
+  const send = async (buffer: Buffer) => {
+    await open("/import");
+    await fill({ Name: "imported" });
+    await input("Under a new id").check();
+    await input("File").setInputFiles({ name: "page.bundle", mimeType: "", buffer });
+  };
+  await send(damaged);
+  await pressButton(site.page, "Import");
+  await site.page.getByText("The file is damaged or not a bundle.").waitFor();
+  expect(await input("Name").inputValue()).toBe("imported");
+
+  await send(good);
+  expect(await submit("Import")).toMatchObject({ status: "READY" });
+  expect(await site.daemon.get("/v1/templates/imported")).toMatchObject({
+    labels: { stage: "export" },
+  });
 });
