@@ -62,7 +62,8 @@ afterEach(async ({ task }) => {
     console.error((await host.run("journalctl", ["-u", "templatecenter", "-ocat"])).stdout);
 });
 
-test("cloud-init accepts the user data, and runs it from NoCloud without an error", async () => {
+/** Cloud-init accepts the user data, and runs it from NoCloud without an error. */
+async function expectCleanRun(): Promise<void> {
   for (const host of hosts) {
     const { v1 } = JSON.parse(await host.output("cat", "/run/cloud-init/result.json")) as {
       v1: unknown;
@@ -72,18 +73,20 @@ test("cloud-init accepts the user data, and runs it from NoCloud without an erro
   }
   const checked = await hosts[0].output("cloud-init", "schema", "--config-file", SEED);
   expect(checked).toContain("Valid");
-});
+}
 
-test("three hosts with equal user data form one cluster, and take one API token", async () => {
+/** Three hosts with equal user data form one cluster, and take one API token. */
+async function expectOneCluster(): Promise<void> {
   for (const host of hosts) await awaitVoters(host, "host-1,host-2,host-3");
   const request = (...flags: string[]) =>
     hosts[0].output("curl", "-so/dev/null", "-w%{http_code}", "-XPOST", ...flags);
   const url = `http://${addressOf(2)}:7330/v1/gc?dry_run=true`;
   expect(await request(url)).toBe("401");
   expect(await request("-H", `authorization: Bearer ${token}`, url)).toBe("200");
-});
+}
 
-test("the enabled service runs on the installed Node.js, and only it can read the secrets", async () => {
+/** The enabled service runs on the installed Node.js, and only it can read the secrets. */
+async function expectProtectedService(): Promise<void> {
   const [host] = hosts;
   expect(await host.output("systemctl", "is-enabled", "templatecenter")).toBe("enabled");
   const pid = await host.output("systemctl", "show", "-P", "MainPID", "templatecenter");
@@ -95,23 +98,29 @@ test("the enabled service runs on the installed Node.js, and only it can read th
   const logs = await host.output("cat", "/var/log/cloud-init.log");
   for (const secret of [token, values["CLUSTER_SECRET"]])
     expect(logs + (await readOutput(host))).not.toContain(secret);
-});
+}
+
+/** A host leaves at scale-in, and its sandbox continues on another. */
+async function scaleIn(): Promise<void> {
+  const [first, , last] = hosts;
+  const run = ["run", "-d", "--name", "work", "--node", "host-3", "--memory", "128m"];
+  await last.output("templatecenter", ...run, "oci:/srv/image:demo");
+  await last.output("templatecenter", "exec", "work", "sh", "-c", "echo kept > /dev/shm/note");
+  await last.output("templatecenter", "cluster", "leave", "--move");
+  await last.end();
+  await awaitVoters(first, "host-1,host-2");
+  expect(await first.output("templatecenter", "exec", "work", "cat", "/dev/shm/note")).toBe("kept");
+}
 
 test(
-  "a host leaves at scale-in, and its sandbox continues on another",
+  "three hosts install themselves, form a cluster, and let a host leave",
   async () => {
-    const [first, , last] = hosts;
-    const run = ["run", "-d", "--name", "work", "--node", "host-3", "--memory", "128m"];
-    await last.output("templatecenter", ...run, "oci:/srv/image:demo");
-    await last.output("templatecenter", "exec", "work", "sh", "-c", "echo kept > /dev/shm/note");
-    await last.output("templatecenter", "cluster", "leave", "--move");
-    await last.end();
-    await awaitVoters(first, "host-1,host-2");
-    expect(await first.output("templatecenter", "exec", "work", "cat", "/dev/shm/note")).toBe(
-      "kept",
-    );
+    await expectCleanRun();
+    await expectOneCluster();
+    await expectProtectedService();
+    await scaleIn();
   },
-  scaled(300_000),
+  scaled(600_000),
 );
 
 test("a forgotten value or a wrong checksum stops the installation", async () => {
