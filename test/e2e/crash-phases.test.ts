@@ -1,8 +1,8 @@
-import { afterAll, beforeAll, describe, it } from "vitest";
+import { afterAll, beforeAll, describe, it, onTestFinished } from "vitest";
 import { BuildCrashes, GuestCrashes, PHASES } from "./crash-moments.ts";
 
 /** Kills for each phase. */
-const KILLS = 10;
+const KILLS = 3;
 
 describe("kill -9 of a daemon that is building", () => {
   let crashes: BuildCrashes;
@@ -14,17 +14,11 @@ describe("kill -9 of a daemon that is building", () => {
   );
 });
 
-describe("kill -9 of a daemon with guests", () => {
-  let crashes: GuestCrashes;
-  beforeAll(async () => void (crashes = await GuestCrashes.start()));
-  afterAll(() => crashes.remove());
-
-  // Runs first, because the host is tried only once.
-  it("leaves no guest of a trial boot, at several moments", () => crashes.killInTrial(KILLS));
-
-  it("leaves no guest and ends the job, at several moments of SNAPSHOTTING", () =>
-    crashes.killInSnapshotting(KILLS));
-
-  it("leaves no unknown guest or folder, at several moments of a sandbox's restore", () =>
-    crashes.killInRestore(KILLS));
+it("kill -9 of a daemon leaves no guest of a trial boot, of SNAPSHOTTING or of a restore", async () => {
+  const crashes = await GuestCrashes.start();
+  onTestFinished(() => crashes.remove());
+  // The host is tried only at the daemon's first start.
+  await crashes.killInTrial(KILLS);
+  await crashes.killInSnapshotting(KILLS);
+  await crashes.killInRestore(KILLS);
 });

@@ -1,4 +1,4 @@
-/** One crash during a build. `crash-phases.test.ts` has ten in each phase, and those with guests. */
+/** One crash during a build. `crash-phases.test.ts` has more in each phase, and those with guests. */
 import { afterAll, beforeAll, it } from "vitest";
 import { BuildCrashes, PHASES } from "./crash-moments.ts";
 

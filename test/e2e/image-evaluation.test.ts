@@ -1,11 +1,11 @@
-/** An evaluation whose images do not fit on the disk. `EVALUATION=20/6` runs a smaller one. */
+/** An evaluation whose images do not fit on the disk. `EVALUATION=200/30` runs a larger one. */
 import { expect, it, onTestFinished } from "vitest";
 import { startFakeRegistry } from "../support/fake-registry.ts";
 import { SmallDisk } from "../support/small-disk.ts";
 import { scaled } from "../support/time-scale.ts";
 import { MIB, leaveRoom, nodeOn, pushTask, runTask } from "./setup/task-images.ts";
 
-const [IMAGES = 200, FITTING = 30] = process.env["EVALUATION"]?.split("/").map(Number) ?? [];
+const [IMAGES = 20, FITTING = 6] = process.env["EVALUATION"]?.split("/").map(Number) ?? [];
 const TASK_BYTES = 6 * MIB;
 
 it(

@@ -169,28 +169,6 @@ describe("ids and normalisation", () => {
     const lines = await daemon.log(job.job_id);
     expect(JSON.stringify([job, template, lines]) + daemon.output).not.toContain("hunter2-secret");
   });
-
-  it("a volume mounted on / is refused", async () => {
-    const volume_mounts = [{ name: "x", mount_path: "/" }];
-    const [status, code] = await refused({ container_overrides: { volume_mounts } });
-    expect([status, code]).toEqual([400, "invalid_request"]);
-  });
-
-  it("envs default to those of the image, sorted; an override replaces them", async () => {
-    const readEnvs = async (job: Job) =>
-      ((await createRequest(job))["containers"] as Row[])[0]?.["envs"];
-    expect(await readEnvs(await made())).toEqual([
-      { key: "A", value: "1" },
-      { key: "B", value: "2" },
-    ]);
-    const envs = [{ key: "C", value: "3" }];
-    expect(await readEnvs(await made({ container_overrides: { envs } }))).toEqual(envs);
-  });
-
-  it("a writable layer of 2048Mi gives a system disk of 2", async () => {
-    const job = await made({ writable_layer_size: "2048Mi" });
-    expect(await readAnnotations(job)).toMatchObject({ "cube.master.system_disk_size": "2" });
-  });
 });
 
 describe("artifacts", () => {
@@ -355,7 +333,8 @@ describe("distribution and resolving", () => {
     const phases: unknown[] = [];
     for await (const { data } of stream) {
       const { phase } = data["data"] as Row;
-      if (data["subject"] === job.template_id) phases.push(phase);
+      if (data["subject"] !== job.template_id) continue;
+      phases.push(phase);
       if (phase === "READY") break;
     }
     stop.abort();

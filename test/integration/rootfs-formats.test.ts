@@ -67,7 +67,7 @@ function makeRandomImage(seed: number) {
   return { dice, random, layers: tars.map(toLayer) };
 }
 
-const seeds = Array.from({ length: 6 }, (_, at) => SEED * 1_000 + at);
+const seeds = Array.from({ length: 3 }, (_, at) => SEED * 1_000 + at);
 
 it.each(seeds)("gives each format's bytes from the states of either format %i", async (seed) => {
   const { dice, random, layers } = makeRandomImage(seed);

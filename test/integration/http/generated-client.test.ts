@@ -1,13 +1,14 @@
 /** A client that is generated from openapi.json compiles, for every operation. */
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { execa } from "execa";
 import openapiTS, { astToString } from "openapi-typescript";
-import ts from "typescript";
 import { expect, it, onTestFinished } from "vitest";
 import { apiCalls, type ApiCall } from "../../support/api-calls.ts";
 import { document } from "../../support/api-document.ts";
 
-const cache = join(import.meta.dirname, "../../../node_modules/.cache");
+const modules = join(import.meta.dirname, "../../../node_modules");
+const cache = join(modules, ".cache");
 let dir = "";
 
 /** Returns the call as a programmer would write it. */
@@ -17,22 +18,17 @@ function generateCall({ method, url, path, query, headers, body }: ApiCall): str
   return `  shown((await client.${method}("${url}", ${JSON.stringify(options)})).error);`;
 }
 
-async function compileErrors(source: string): Promise<string[]> {
-  const file = join(dir, "client.ts");
-  await writeFile(file, source);
-  const options: ts.CompilerOptions = {
-    strict: true,
-    noEmit: true,
-    skipLibCheck: true,
-    exactOptionalPropertyTypes: false,
-    target: ts.ScriptTarget.ES2022,
-    module: ts.ModuleKind.NodeNext,
-    types: ["node"],
-    moduleResolution: ts.ModuleResolutionKind.NodeNext,
-  };
-  return ts
-    .getPreEmitDiagnostics(ts.createProgram([file], options))
-    .map((one) => ts.flattenDiagnosticMessageText(one.messageText, "\n"));
+/** Returns the compiler's messages. */
+async function compile(source: string): Promise<string> {
+  await writeFile(join(dir, "client.ts"), source);
+  const flags = "--ignoreConfig --strict --noEmit --skipLibCheck --module nodenext --types node";
+  const options = { cwd: dir, reject: false, all: true };
+  const { all } = await execa(
+    join(modules, ".bin/tsc"),
+    [...flags.split(" "), "client.ts"],
+    options,
+  );
+  return String(all);
 }
 
 const HEAD = `import createClient from "openapi-fetch";
@@ -54,7 +50,7 @@ it("compiles every call, with numbers and booleans as such", async () => {
   const health = await client.GET("/healthz", { params: { query: { verbose: true } } });
   shown(health.data?.checks?.[0]?.detail);`;
   const main = `export async function main() {\n${calls.map(generateCall).join("\n")}\n${fields}\n}\n`;
-  expect(await compileErrors(HEAD + main)).toEqual([]);
+  expect(await compile(HEAD + main)).toBe("");
   const wrong = `void client.GET("/v1/templates", { params: { query: { limit: "2" } } });`;
-  expect(await compileErrors(HEAD + wrong)).toEqual([expect.stringContaining("'number'")]);
+  expect(await compile(HEAD + wrong)).toMatch(/^client\.ts.*'number'/);
 });

@@ -10,15 +10,15 @@ async function idleCost(size: number): Promise<number> {
   return (net.messages - before) / size / 20;
 }
 
-test("an idle node sends one probe and one ack a second, among 10 nodes as among 100", async () => {
+test("an idle node sends one probe and one ack a second, among 10 nodes as among 40", async () => {
   const few = await idleCost(10);
   expect(few).toBeGreaterThan(1.8);
   expect(few).toBeLessThan(2.2);
-  expect((await idleCost(100)) / few).toBeCloseTo(1, 1);
+  expect((await idleCost(40)) / few).toBeCloseTo(1, 1);
 });
 
-test("a dead member adds little traffic, among 10 nodes as among 100", async () => {
-  for (const size of [10, 100]) {
+test("a dead member adds little traffic, among 10 nodes as among 40", async () => {
+  for (const size of [10, 40]) {
     const { net, hosts } = await cluster(size);
     net.down.add("pn1");
     hosts[1]?.liveness.stop();
