@@ -44,6 +44,7 @@ export function useCustomerSite() {
     const token = await createToken(role);
     const page = await browser.newPage({ baseURL: site.daemon.url });
     onTestFinished(() => page.close());
+    page.setDefaultTimeout(scaled(60_000));
     await page.goto("/ui/sign-in");
     await page.locator("[type=password]").fill(token);
     await pressButton(page, "Sign in");

@@ -191,6 +191,8 @@ test("a mistyped command leaves no sandbox, and the corrected form starts it", a
 });
 
 test("the form and its command start an image alike, and the list finds it by that image", async () => {
+  // The form waits only 45 s for a conversion, which here includes the boot of a base snapshot.
+  expect(await a.cli(["pull", "builtin:busybox"])).toMatchObject({ code: 0 });
   const page = await openPage();
   await page.goto(`${a.url}/ui/run?template=builtin:busybox`);
   await fillForm(page, { Name: "image-form", Volumes: "of-form:/data" });

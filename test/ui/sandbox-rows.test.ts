@@ -100,7 +100,7 @@ test("a sandbox takes one line, with links to its log and terminal", async () =>
   for (const one of rows) expect((await one.boundingBox())?.height).toBeLessThan(42);
   expect(await row(page, "tests").getByRole("link", { name: "Terminal" }).count()).toBe(0);
   await row(page, "tests").getByRole("link", { name: "Log" }).click();
-  await page.getByText("3 tests have failed").waitFor();
+  await page.getByRole("log").getByText("3 tests have failed").waitFor();
   await page.goto("/ui/sandboxes");
   await row(page, "shop").getByRole("link", { name: "Terminal" }).click();
   await pressButton(page, "Open a terminal");
