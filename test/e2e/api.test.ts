@@ -104,7 +104,7 @@ async function joined(): Promise<void> {
   values["address"] = (other?.["addresses"] as string[])[0];
 }
 
-it("refuses bad input to every operation as the document says", async () => {
+async function sendBadInput(): Promise<void> {
   for (const [url, methods] of Object.entries(document.paths)) {
     for (const method of Object.keys(methods)) {
       const path = { id: "none", name: "none", pid: 1, node: "a" };
@@ -114,9 +114,10 @@ it("refuses bad input to every operation as the document says", async () => {
       expect([url, method, response.status, untruths(response)]).toEqual([url, method, 400, []]);
     }
   }
-});
+}
 
-it("reads names in paths as the client writes them", async () => {
+/** The daemon reads names in paths as the client writes them. */
+async function sendOddNames(): Promise<void> {
   for (const id of ["a/b", "100% ü", "a%2Fb", "?#"]) {
     const response = await send(a, {
       method: "GET",
@@ -126,9 +127,9 @@ it("reads names in paths as the client writes them", async () => {
     });
     expect(response.data).toMatchObject({ detail: `job ${JSON.stringify(id)} not found` });
   }
-});
+}
 
-it("responds to every operation as the document says", async () => {
+async function sendSampleCalls(): Promise<void> {
   const calls = apiCalls(`oci:${join(dir, "image")}:demo`);
   const operations = Object.entries(document.paths).flatMap(([url, methods]) =>
     Object.keys(methods).map((method) => `${method.toUpperCase()} ${url}`),
@@ -161,4 +162,10 @@ it("responds to every operation as the document says", async () => {
             : (response.data as Row)[field];
     }
   }
+}
+
+it("every operation refuses and responds as the document says", async () => {
+  await sendBadInput();
+  await sendOddNames();
+  await sendSampleCalls();
 });

@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { beforeEach, expect, onTestFinished, test } from "vitest";
 import type { StorageList } from "../../src/domain/index.ts";
 import { operate } from "../support/customers.ts";
 import type { TestDaemon } from "../support/daemon.ts";
@@ -14,15 +14,11 @@ const SLOW = { timeout: scaled(120_000) };
 const UNITS: Record<string, number> = { B: 1, KiB: 1_024, MiB: MIB, GiB: 1_024 * MIB };
 
 let a: TestDaemon;
-let b: TestDaemon | undefined;
 let templateId: string;
 
-beforeAll(async () => {
+beforeEach(async () => {
   ({ daemon: a, templateId } = await startWebDaemon());
-});
-afterAll(async () => {
-  await b?.remove();
-  await a.remove();
+  return () => a.remove();
 });
 
 /** Returns the size of each path. A file counts for the first path that has it. */
@@ -143,7 +139,8 @@ test(
   "another node's row follows within seconds, and keeps its time after the node's death",
   SLOW,
   async () => {
-    b = await startMember(a, "b");
+    const b = await startMember(a, "b");
+    onTestFinished(() => b.remove());
     const readRow = async () => (await readStorage()).items[1]!;
     const before = (await readRow()).data_folder!.parts["other"]!;
     // Far less than the change after which a node publishes its fact.

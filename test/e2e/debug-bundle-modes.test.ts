@@ -1,6 +1,7 @@
 /** Debug bundles with guests' output, for a caller who is no admin, and of a stopped daemon. */
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeAll, describe, expect, it } from "vitest";
+import { beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { leaksIn } from "../support/debug-bundle.ts";
 import {
   bundle,
@@ -32,7 +33,10 @@ describe("the debug bundle of a running daemon", () => {
 });
 
 describe("the debug bundle of a daemon that is down", () => {
-  beforeAll(() => daemon.kill());
+  beforeAll(async () => {
+    await daemon.kill();
+    return () => daemon.start();
+  });
 
   it("has host, configuration and the log, and no secret", async () => {
     const files = await bundle("--log", join(dir, "log"));
@@ -47,6 +51,11 @@ describe("the debug bundle of a daemon that is down", () => {
     [`listen = "${plant("misplaced value")}"`, "listen = (hidden): must be HOST:PORT"],
     [`password = "${plant("misplaced value")}`, "not valid TOML"],
   ])("explains why it cannot start, without quoting the file (%#)", async (line, problem) => {
+    const log = await readFile(join(dir, "log"), "utf8");
+    onTestFinished(async () => {
+      await file("config.toml", config);
+      await file("log", log);
+    });
     await file("config.toml", `${config}\n${line}\n`);
     const { stderr } = await daemon.cli(["daemon", "--config", join(dir, "config.toml")]);
     await file("log", stderr);

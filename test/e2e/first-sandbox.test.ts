@@ -30,7 +30,8 @@ afterAll(async () => {
   rmSync(dir, { recursive: true });
 });
 
-test("an image becomes a template whose sandboxes begin with a running server", async () => {
+/** An image becomes a template whose sandboxes begin with a running server. */
+async function runFromTemplate(): Promise<void> {
   await cli(
     daemon,
     "template create-from-image --name web --memory 128 --probe 8080 --wait --image",
@@ -38,26 +39,36 @@ test("an image becomes a template whose sandboxes begin with a running server", 
   );
   await cli(daemon, "run -d --name shop web");
   expect(await exec("shop", "busybox wget -qO- 127.0.0.1:8080")).toBe("hello from a sandbox\n");
-});
+}
 
-test("run of an image passes on the command's output and exit code", async () => {
+/** `run` of an image passes on the command's output and exit code. */
+async function runImage(): Promise<void> {
   const args = ["run", "--rm", "--entrypoint", "sh", image, "-c", "echo $DEMO; exit 7"];
   expect(await daemon.cli(args)).toMatchObject({ code: 7, stdout: "yes\n" });
-});
+}
 
-test("a pause ends the guest's process, and keeps its memory and disk", async () => {
+/** A pause ends the guest's process, and keeps its memory and disk. */
+async function pauseAndResume(): Promise<void> {
   await writeNotes("shop", "first");
   await cli(daemon, "pause shop");
   await expect.poll(() => processesBelow(join(daemon.dataDir, "sandboxes"))).toEqual([]);
   await cli(daemon, "resume shop");
   await expectNotes("shop", "first");
-});
+}
 
-test("a fork begins with the original's memory and disk, and then has its own", async () => {
+/** A fork begins with the original's memory and disk, and then has its own. */
+async function forkSandbox(): Promise<void> {
   const fork = (await cli(daemon, "fork shop")).trim();
   await expectNotes(fork, "first");
   await writeNotes(fork, "second");
   await expectNotes("shop", "first");
   await cli(daemon, "rm -f shop");
   await expectNotes(fork, "second");
+}
+
+test("an image becomes a template, whose sandbox is paused and forked", async () => {
+  await runFromTemplate();
+  await runImage();
+  await pauseAndResume();
+  await forkSandbox();
 });

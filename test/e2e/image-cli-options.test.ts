@@ -72,6 +72,7 @@ describe("image build from a registry", () => {
   const auth = Buffer.from(`me:${secret}`).toString("base64");
   let registry: FakeRegistry;
   let from: string;
+  let logins: string;
 
   beforeAll(async () => {
     registry = await startFakeRegistry(makePair("registry"));
@@ -81,12 +82,12 @@ describe("image build from a registry", () => {
       return (response.writeHead(401, { "www-authenticate": 'Basic realm="r"' }).end(), true);
     };
     from = `${registry.host}/team/app`;
+    logins = join(dir, "logins.json");
+    await writeFile(logins, JSON.stringify({ auths: { [registry.host]: { auth } } }));
   });
   afterAll(() => registry.stop());
 
   it("uses the daemon's configuration, from its file or the environment, and flags first", async () => {
-    const logins = join(dir, "logins.json");
-    await writeFile(logins, JSON.stringify({ auths: { [registry.host]: { auth } } }));
     const config = join(dir, "config.toml");
     const insecure = `insecure_registries = ["${registry.host}"]`;
     await writeFile(config, `${insecure}\nregistry_auth_file = "${logins}"\n`);
@@ -114,7 +115,7 @@ describe("image build from a registry", () => {
     vi.stubEnv("TEMPLATECENTER_JOB_DEADLINE", "soon");
     vi.stubEnv("TEMPLATECENTER_INSECURE_REGISTRIES", registry.host);
     const args = ["image", "build", from, "-o", join(dir, "r5.ext4"), "--registry-auth-file"];
-    const ended = await runCli(main, [...args, join(dir, "logins.json")]);
+    const ended = await runCli(main, [...args, logins]);
     expect(ended.stderr).toMatch(/^warning: the daemon's configuration is not used: .*soon/);
     expect(ended.code).toBe(0);
     vi.unstubAllEnvs();

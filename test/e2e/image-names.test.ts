@@ -39,7 +39,8 @@ afterAll(async () => {
   await daemon.remove();
 });
 
-test("lists, searches and the page show the names of built and loaded images", async () => {
+/** Lists, searches and the page show the names of built and loaded images. */
+async function listNames(): Promise<void> {
   expect((await own("images --format {{.Image}}")).split("\n")).toEqual(
     expect.arrayContaining(["mybase:1", BOX]),
   );
@@ -55,9 +56,10 @@ test("lists, searches and the page show the names of built and loaded images", a
   await own("rm -f first");
   // The name belongs to the project.
   expect((await daemon.cli(["tpl", "info", BOX])).stderr).toContain("not found");
-});
+}
 
-test("FROM and COPY --from take these names, and FROM the name of a template", async () => {
+/** FROM and COPY --from take these names, and FROM the name of a template. */
+async function buildFromNames(): Promise<void> {
   writeDockerfile("FROM mybase:1", `COPY --from=${BOX} /data/index.html /$WORD`);
   await build("--on-demand -t child");
   expect(await run("child", "cat /base")).toBe("from the image");
@@ -66,9 +68,10 @@ test("FROM and COPY --from take these names, and FROM the name of a template", a
   expect(JSON.parse(await own("build --check", context))).toMatchObject({
     stages: [{ template: template_id }],
   });
-});
+}
 
-test("docker runs a booted template's image without the template's own command", async () => {
+/** Docker runs a booted template's image without the template's own command. */
+async function runBootedImage(): Promise<void> {
   const script = "echo $WORD; test ! -e /starts";
   expect(await docker("run --name second mybase:1 sh -c", script)).toBe("base");
   expect(await docker("inspect -f {{.Image}} second")).toBe(
@@ -78,9 +81,10 @@ test("docker runs a booted template's image without the template's own command",
   expect(await docker("run --rm mybase:1 sh -c", script)).toBe("base");
   expect(await listItems("/jobs")).toHaveLength(length);
   await docker("rm second");
-});
+}
 
-test("all clients follow a name that one of them moves, and pruning spares booted templates", async () => {
+/** All clients follow a name that one of them moves, and pruning spares booted templates. */
+async function moveName(): Promise<void> {
   const id = await docker("inspect -f {{.Id}} mybase:1");
   writeDockerfile("FROM mybase:1", "ENV WORD=$WORD-docker");
   await docker("build -t mybase:1 context");
@@ -90,11 +94,24 @@ test("all clients follow a name that one of them moves, and pruning spares boote
   expect(await docker("inspect -f {{.Id}} mybase:1")).toBe(id);
   expect(await docker("rmi mybase:1")).toContain("Deleted");
   expect(await own("images -q mybase")).toBe("");
-});
+}
 
-test("docker rmi keeps a booted template whose --name equals its tag", async () => {
+/** `docker rmi` keeps a booted template whose --name equals its tag. */
+async function removeEqualName(): Promise<void> {
   writeDockerfile("FROM web", 'CMD ["sleep","600"]');
   const id = await build("--name both -t both");
   expect(await docker("rmi both")).not.toContain("Deleted");
   expect(await user.call("GET", "/templates/both")).toMatchObject({ template_id: id });
-});
+}
+
+test(
+  "the command line and docker give, use, move and remove the same names",
+  async () => {
+    await listNames();
+    await buildFromNames();
+    await runBootedImage();
+    await moveName();
+    await removeEqualName();
+  },
+  scaled(600_000),
+);

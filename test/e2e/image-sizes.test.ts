@@ -47,7 +47,8 @@ const byImage = (rows: readonly Row[]) =>
   rows.toSorted((a, b) => String(a["image_info"]).localeCompare(String(b["image_info"])));
 const ownBytes = (rows: readonly Row[]) => byImage(rows).map((row) => row["artifact_own_bytes"]);
 
-it("storage, images, the page and the metrics show the base once, and what each image adds", async () => {
+/** `storage`, `images`, the page and the metrics show the base once, and what each image adds. */
+async function readReports(): Promise<void> {
   const packs = await waitFor("a collection", async () => {
     const found = await readPacks();
     return found?.largest.length === 3 && found;
@@ -79,9 +80,10 @@ it("storage, images, the page and the metrics show the base once, and what each 
   expect(await text("/metrics")).toContain(
     `templatecenter_image_packs_unshared_bytes ${72 * MIB}\n`,
   );
-});
+}
 
-it("docker's API counts the base once, and as each image's shared size", async () => {
+/** Docker's API counts the base once, and as each image's shared size. */
+async function readDockerSizes(): Promise<void> {
   const socketPath = join(daemon.dataDir, "docker.sock");
   const args = ["--data-dir", daemon.dataDir, "docker-api", "--socket", socketPath];
   const api = startCli(await buildExecutable(), args);
@@ -95,9 +97,10 @@ it("docker's API counts the base once, and as each image's shared size", async (
   const usage = await waitFor("docker-api", () => get("/system/df").catch(() => undefined));
   expect(usage).toMatchObject({ LayersSize: about(32), Images: shared });
   expect(await get("/images/json?shared-size=1")).toMatchObject(shared);
-});
+}
 
-it("gc does not count a base that stays", async () => {
+/** `gc` does not count a base that stays. */
+async function planCollection(): Promise<void> {
   const [, , largest] = byImage(
     (await daemon.items("/v1/templates")).filter(({ project }) => !project),
   );
@@ -107,9 +110,10 @@ it("gc does not count a base that stays", async () => {
     return Number(found["bytes"]) > 0 && found;
   });
   expect(plan["bytes"]).toEqual(about(6));
-});
+}
 
-it("doctor names a collection that cannot run", async () => {
+/** `doctor` names a collection that cannot run. */
+async function damageHeldList(): Promise<void> {
   const held = join(daemon.dataDir, "artifacts/chunks/held");
   const path = join(held, (await readdir(held))[0] ?? "");
   const bytes = await readFile(path);
@@ -123,9 +127,10 @@ it("doctor names a collection that cannot run", async () => {
   await daemon.stop();
   await writeFile(path, bytes);
   await daemon.start();
-});
+}
 
-it("a node that is no holder estimates the own size", async () => {
+/** A node that is no holder estimates the own size. */
+async function estimateOnOtherNode(): Promise<void> {
   const scoped = {
     writable_layer_size: "64Mi",
     on_demand: true,
@@ -145,10 +150,10 @@ it("a node that is no holder estimates the own size", async () => {
   expect(seen["artifact_own_bytes"]).toEqual(about(6));
   // Later conversions must run on the node that has packs.
   await cli(daemon, "cluster drain b");
-});
+}
 
-// Last, because the first token closes the API to callers without one.
-it("a project's sizes do not depend on the equal images of others", async () => {
+/** A project's sizes do not depend on the equal images of others. */
+async function readAsProject(): Promise<void> {
   for (const { template_id } of await daemon.items("/v1/templates"))
     await cli(daemon, "tpl share", String(template_id));
   await cli(daemon, "project create acme --allow-address", registry.host);
@@ -176,4 +181,13 @@ it("a project's sizes do not depend on the equal images of others", async () => 
   await run("pull", "--pull", "always", ...images.slice(0, 2));
   const both = (await list()).filter(({ project }) => project === "acme");
   expect(ownBytes(both)).toEqual([about(2), about(4)]);
+}
+
+it("every report counts a common base once, and tells a project nothing of others", async () => {
+  await readReports();
+  await readDockerSizes();
+  await planCollection();
+  await damageHeldList();
+  await estimateOnOtherNode();
+  await readAsProject();
 });

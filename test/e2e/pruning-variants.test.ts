@@ -18,6 +18,7 @@ import {
   makeLayer,
   readFreeMib,
 } from "./setup/pruned-disk.ts";
+import { scaled } from "../support/time-scale.ts";
 
 const [user, neighbour] = [new DockerUser(), new DockerUser()];
 const { docker } = user;
@@ -65,7 +66,8 @@ async function build(name: string): Promise<void> {
   expect(exitCode, stderr).toBe(0);
 }
 
-it("a project sees and prunes only its own build cache, and filters keep steps", async () => {
+/** A project sees and prunes only its own build cache, and filters keep steps. */
+async function pruneBuildCache(): Promise<void> {
   await build("first");
   const mib = await readCacheMib(user);
   // Both steps have the file.
@@ -85,9 +87,10 @@ it("a project sees and prunes only its own build cache, and filters keep steps",
   await user.expectFailure("buildx prune -f --filter colour=red", 1, "invalid filter 'colour'");
   await expectFreed([btrfs, ext4], 8, async () => readBytes(await docker("buildx prune -af")));
   expect(await readCacheMib(user)).toBe(0);
-});
+}
 
-it("gc frees a guest's deleted files on btrfs", async () => {
+/** `gc` frees a guest's deleted files on btrfs. */
+async function trimDeletedFiles(): Promise<void> {
   await docker(`run -d --name box first`);
   const sh = (script: string) => docker("exec box sh -c", `${script}; busybox sync`);
   await sh("for n in 1 2 3 4 5; do busybox cp /first /f$n; done");
@@ -101,9 +104,10 @@ it("gc frees a guest's deleted files on btrfs", async () => {
   expect(JSON.parse(await cli(a, "gc --json")).trimmed_bytes / MIB).toBeGreaterThan(30);
   expect(readFreeMib(btrfs) - before).toBeGreaterThan(29);
   await sh("set -e; echo 3 >/proc/sys/vm/drop_caches; busybox cmp /first /f3");
-});
+}
 
-it("a commit keeps its parent while the container and its image are pruned", async () => {
+/** A commit keeps its parent while the container and its image are pruned. */
+async function pruneDuringCommit(): Promise<void> {
   const { sandbox_id, template_id } = await user.call("GET", "/sandboxes/box");
   const { artifact_id } = await user.call("GET", `/templates/${String(template_id)}`);
   const { job_id } = await user.call("POST", "/templates/commit", {
@@ -116,9 +120,10 @@ it("a commit keeps its parent while the container and its image are pruned", asy
   expect((await user.call("POST", "/prune", { images: [template_id] }))["images"]).toHaveLength(1);
   await waitFor("the commit", async () => (await readJob())["status"] !== "RUNNING");
   expect(await readJob()).toMatchObject({ status: "READY", artifact_ids: [artifact_id] });
-});
+}
 
-it("docker system prune frees a project's images and steps, and none of a neighbour", async () => {
+/** `docker system prune` frees a project's images and steps, and none of a neighbour. */
+async function pruneSystem(): Promise<void> {
   await build("second");
   await neighbour.docker(`rmi ${BOX}`);
   const listWaiting = async () =>
@@ -133,7 +138,7 @@ it("docker system prune frees a project's images and steps, and none of a neighb
   expect(reported).toBeGreaterThan(16);
   expect(readFreeMib(btrfs, ext4) - before).toBeGreaterThan(reported - 3);
   expect(await listWaiting()).toEqual(expect.arrayContaining(waiting));
-});
+}
 
 async function pullEverywhere(tag: string): Promise<string> {
   putImage(registry, [await makeLayer("data", 20)], { tag });
@@ -150,7 +155,8 @@ async function pullEverywhere(tag: string): Promise<string> {
   return image;
 }
 
-it("an operator's prune frees and reports the copies of all nodes", async () => {
+/** An operator's prune frees and reports the copies of all nodes. */
+async function pruneAllNodes(): Promise<void> {
   await cli(a, "cluster undrain b");
   await cli(a, "gc --build-cache");
   await cli(a, "rmi", await pullEverywhere("pruned"));
@@ -159,9 +165,10 @@ it("an operator's prune frees and reports the copies of all nodes", async () => 
     expect(report.unanswered).toEqual([]);
     return report.freed_bytes;
   });
-});
+}
 
-it("rmi and the deletion of a volume work while the disks of all nodes are full", async () => {
+/** `rmi` and the deletion of a volume work while the disks of all nodes are full. */
+async function deleteOnFullDisks(): Promise<void> {
   const image = await pullEverywhere("full");
   await cli(a, "volume create data --size 16m");
   for (const disk of [btrfs, ext4]) await disk.fill(8 * MIB);
@@ -170,9 +177,24 @@ it("rmi and the deletion of a volume work while the disks of all nodes are full"
   await cli(b, "volume delete data");
   await cli(b, "gc --now");
   await waitFor("the image's space", () => readFreeMib(btrfs) > 15 && readFreeMib(ext4) > 15);
-});
+}
 
-it("a node that is down is named, and the others are pruned", async () => {
+/** A node that is down is named, and the others are pruned. */
+async function pruneWithoutNode(): Promise<void> {
   await b.stop();
   expect(await cli(a, "gc --now")).toMatch(/^freed .*\nb is not pruned: /);
-});
+}
+
+it(
+  "pruning frees what it reports: for a project, for the operator, and on full disks",
+  async () => {
+    await pruneBuildCache();
+    await trimDeletedFiles();
+    await pruneDuringCommit();
+    await pruneSystem();
+    await pruneAllNodes();
+    await deleteOnFullDisks();
+    await pruneWithoutNode();
+  },
+  scaled(600_000),
+);

@@ -74,15 +74,17 @@ afterAll(async () => {
   await Promise.all([disk.remove(), registry.stop()]);
 });
 
-it("the boot of the base snapshot waits for a neighbour's reservation", async () => {
+/** The boot of the base snapshot waits for a neighbour's reservation. */
+async function bootBesideReservation(): Promise<void> {
   await disk.fill(260 * MIB);
   const neighbour = await startHeld(push("neighbour", await makeLayer(20)));
   const first = await start("pull", push("first", await makeLayer()).name);
   await first.says("waiting for 208.0 MiB of disk space on node a");
   await finish(neighbour, first);
-});
+}
 
-it("conversions that wait for a layer keep no other pull out, and each wait is shown", async () => {
+/** Conversions that wait for a layer keep no other pull out, and each wait is shown. */
+async function waitForLayersAndSlots(): Promise<void> {
   const base = await makeLayer();
   const reader = await startHeld(push("reader", base, await makeLayer()));
   const sibling = await start("pull", push("sibling", base, await makeLayer()).name);
@@ -106,23 +108,26 @@ it("conversions that wait for a layer keep no other pull out, and each wait is s
   const page = await daemon.fetch(daemon.url, `/ui/jobs/${String(job?.["job_id"])}`);
   expect(await page.text()).toContain("The job is waiting for a free slot on node a");
   await finish(reader, sibling, twin, second, ...queued);
-});
+}
 
-it("a pull waits for a neighbour's reservation, and needs no space to link the base snapshot", async () => {
+/** A pull waits for a neighbour's reservation, and needs no space to link the base snapshot. */
+async function waitForReservation(): Promise<void> {
   await disk.fill(120 * MIB);
   const large = await startHeld(push("large", await makeLayer(26)));
   const next = await start("pull", push("next", await makeLayer(18)).name);
   await next.says("waiting for 72.0 MiB of disk space on node a");
   await finish(large, next);
-});
+}
 
-it("a pull that can never fit fails with sizes and a remedy", async () => {
+/** A pull that can never fit fails with sizes and a remedy. */
+async function pullTooMuch(): Promise<void> {
   await disk.fill(60 * MIB);
   const { stderr } = await daemon.cli(["pull", push("huge", await makeLayer(50)).name]);
   expect(stderr).toMatch(/200\.\d MiB are needed on node a, [\d.]+ MiB are free; delete what/);
-});
+}
 
-it("a conversion during which the disk fills up begins again when there is room", async () => {
+/** A conversion during which the disk fills up begins again when there is room. */
+async function fillDuringConversion(): Promise<void> {
   const image = push("interrupted", await makeLayer(20));
   const pull = await startHeld(image);
   await disk.fill(4 * MIB);
@@ -136,4 +141,18 @@ it("a conversion during which the disk fills up begins again when there is room"
   await disk.free();
   await finish(pull);
   expect(registry.seen.filter(({ path }) => path.endsWith(image.lowest))).toHaveLength(2);
+}
+
+it("pulls wait for space and for each other, and fail only if they can never fit", async () => {
+  // Only the node's first pull boots the base snapshot, which the later pulls link.
+  for (const step of [
+    bootBesideReservation,
+    waitForLayersAndSlots,
+    waitForReservation,
+    pullTooMuch,
+    fillDuringConversion,
+  ]) {
+    await step();
+    await disk.free();
+  }
 });

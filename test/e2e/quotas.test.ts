@@ -35,7 +35,8 @@ beforeAll(async () => {
 });
 afterAll(() => daemon.remove());
 
-test("every API refuses what is above a limit", async () => {
+/** Every API refuses what is above a limit. */
+async function exceedLimits(): Promise<void> {
   const byE2b = { status: 429, body: { error_code: "quota_exceeded" } };
   expect(await post("/e2b/sandboxes", { templateID: "web" })).toMatchObject(byE2b);
   const { body: one } = await acme.call(0, "GET", "/v1/sandboxes/one");
@@ -58,9 +59,10 @@ test("every API refuses what is above a limit", async () => {
   expect((await acme.call(0, "GET", "/v1/sandboxes/one")).body).toMatchObject({
     status: "RUNNING",
   });
-});
+}
 
-test("paused sandboxes, snapshots and volumes count, and the operator sees them", async () => {
+/** Paused sandboxes, snapshots and volumes count, and the operator sees them. */
+async function countUsage(): Promise<void> {
   // Beside the volume this leaves less than the guest's memory.
   await acme.limit({ max_disk_bytes: 128 * MIB });
   expect((await post("/v1/volumes", { name: "data", size_bytes: 64 * MIB })).status).toBe(201);
@@ -101,12 +103,19 @@ test("paused sandboxes, snapshots and volumes count, and the operator sees them"
     "text/csv; charset=utf-8",
     expect.stringMatching(/^project,.*\r\n"acme",.*\r\n$/),
   ]);
-});
+}
 
-test("a stopped sandbox starts only within the limits", async () => {
+/** A stopped sandbox starts only within the limits. */
+async function startAboveLimit(): Promise<void> {
   const { body } = await post("/v1/sandboxes/one/resume");
   process.kill(Number(body["pid"]), "SIGKILL");
   await waitFor("its end", async () => (await status()).used.sandboxes === 0);
   await acme.limit({ max_sandboxes: 0 });
   expect(await post("/v1/sandboxes/one/start")).toMatchObject(refusedBy("max_sandboxes"));
+}
+
+test("a project's limits hold, and what it keeps and sends is counted", async () => {
+  await exceedLimits();
+  await countUsage();
+  await startAboveLimit();
 });

@@ -1,9 +1,9 @@
 /** Logins with tokens, as Azure's registry has them, through docker's clients and the command line. */
-import { mkdirSync, renameSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { BUILDX } from "../../scripts/lib/tools.mjs";
 import { addCustomer, callsWith } from "../support/customers.ts";
 import type { TestDaemon } from "../support/daemon.ts";
@@ -129,6 +129,7 @@ it("the command line takes tokens as passwords, and the node stores none of them
 
 it("a login that is renewed as the kubelet renews a Secret needs no restart", async () => {
   const image = await pushImage();
+  onTestFinished(() => rmSync(join(dir, "..data"), { force: true }));
   const renew = (identitytoken: string) => {
     mkdirSync(join(dir, identitytoken));
     saveLogin({ identitytoken }, `${identitytoken}/.dockerconfigjson`);

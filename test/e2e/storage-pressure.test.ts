@@ -13,7 +13,8 @@ beforeAll(async () => {
 });
 afterAll(() => node.remove());
 
-it("modes follow the disk; unreferenced artifacts are evicted; builds without space are refused", async () => {
+/** Modes follow the disk; unreferenced artifacts are evicted; builds without space are refused. */
+async function crossThresholds(): Promise<void> {
   const first = await node.make("first");
   expect(first).toMatchObject({ status: "READY" });
   expect(await node.storage()).toMatchObject({ mode: "healthy", writable: true, volume_count: 1 });
@@ -49,9 +50,10 @@ it("modes follow the disk; unreferenced artifacts are evicted; builds without sp
   const metrics = await node.metrics();
   expect(metrics).toContain('templatecenter_evictions_total{kind="unreferenced"} 1');
   expect(metrics).toContain('templatecenter_storage_refused_total{what="build"} 2');
-});
+}
 
-it("a disk without free bytes is reported, and recovers without a restart", async () => {
+/** A disk without free bytes is reported, and recovers without a restart. */
+async function fillCompletely(): Promise<void> {
   const file = await open(node.filler, "w");
   const fill = async (bytes: number) => {
     for (;;) await file.write(Buffer.alloc(bytes, 1));
@@ -77,4 +79,9 @@ it("a disk without free bytes is reported, and recovers without a restart", asyn
     return ok && (await node.storage())["mode"] === "healthy";
   });
   if (response.status === 202) await daemon.ended(String(response.body["job_id"]));
+}
+
+it("a daemon evicts and refuses while its disk fills up, and then recovers", async () => {
+  await crossThresholds();
+  await fillCompletely();
 });

@@ -1,5 +1,5 @@
 import { Readable } from "node:stream";
-import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Pool } from "undici";
 import { listen, type Listening } from "../../../src/daemon/http/server/server.ts";
 import { openApiDocument } from "../../../src/daemon/http/v1/openapi.ts";
@@ -72,11 +72,8 @@ const describeProblem = (response: ApiResponse): [number, string] => {
   return [response.status, response.json.code];
 };
 
-beforeAll(() => serve());
-afterEach(() => {
-  fixture.service.failWith = undefined;
-});
-afterAll(async () => {
+beforeEach(() => serve());
+afterEach(async () => {
   await pool.close();
   await server.close(1_000);
 });
@@ -314,6 +311,9 @@ describe("operations", () => {
 
   it("labels metrics by route pattern, never by id", async () => {
     await request("/v1/some-unknown-path");
+    await request("/v1/jobs/job-1");
+    await request(`/v1/templates/${TPL}`);
+    await request("/v1/resolve", { body: { template_id: TPL } });
     const { text } = await request("/metrics");
     expect(text).toMatch(
       /_http_requests_total\{route="\/v1\/jobs\/\{id\}",method="GET",status="200"\}/,

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, test } from "vitest";
+import { afterAll, describe, expect, test } from "vitest";
 import { chooseFormat, createLog, type LogFormat } from "../../../../src/daemon/host/log.ts";
 import { AppError, type Clock, type Log } from "../../../../src/domain/index.ts";
 
@@ -143,6 +143,10 @@ describe("format auto", () => {
   const dir = mkdtempSync(join(tmpdir(), "tc-log-"));
   const fd = openSync(join(dir, "out"), "w");
   const { dev, ino } = fstatSync(fd);
+  afterAll(() => {
+    closeSync(fd);
+    rmSync(dir, { recursive: true });
+  });
   test.each([
     ["journal", `${dev}:${ino}`, false],
     ["json", `${dev}:${ino + 1}`, false],
@@ -153,7 +157,5 @@ describe("format auto", () => {
   });
   test("is overridden by an explicit format", () => {
     expect(chooseFormat("json", { fd, isTTY: true }, `${dev}:${ino}`)).toBe("json");
-    closeSync(fd);
-    rmSync(dir, { recursive: true });
   });
 });
