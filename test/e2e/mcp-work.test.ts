@@ -183,7 +183,9 @@ test("with --allow-out, an agent pulls only --image, and from allowed registries
 
 test("with the role use, the default is a template of the token, and no snapshot is offered", async () => {
   // From the first token on, requests over TCP need a token.
-  onTestFinished(async () => void (await daemon.cli(["token", "reset"])));
+  onTestFinished(async () => {
+    await daemon.cli(["token", "reset"]);
+  });
   const { body } = await daemon.request("POST", "/v1/tokens", { role: "use", templates: ["w*"] });
   const token = ["--server", daemon.url, "--token", String(body["token"])];
   const { client, call, sh, fork } = await connectMcp(daemon, ...token);

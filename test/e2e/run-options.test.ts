@@ -194,7 +194,9 @@ describe("an image", () => {
   });
 
   test("runs under a project's quota, in the size that the limits allow now", async () => {
-    onTestFinished(async () => void (await cli("token reset")));
+    onTestFinished(async () => {
+      await cli("token reset");
+    });
     await cli(`project create acme --max-memory 256m --max-cpus 1 --allow-image-path ${dir}`);
     const run = async (role: string, flags: string) => {
       const file = join(dir, `${role}.token`);
