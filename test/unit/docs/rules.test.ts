@@ -120,3 +120,27 @@ test.each(readTable("refused").rows)("%s is refused, unlike its correction", (wr
   for (const texts of listExamples(right))
     expect(acceptsRules(texts, isForSecret), texts.join()).toBe(true);
 });
+
+test.each([
+  "deny POST",
+  "deny /admin",
+  `deny ALL ${HOST}`,
+  `deny ${HOST}/users/{id}`,
+  `deny ${HOST}/users/:id`,
+  "deny 203.0.113.7",
+  `deny ${HOST}/a?b=c`,
+  `deny ${HOST} X-Admin: 1`,
+  `allow ${HOST} X-Key: \${secret.KEY}`,
+])("%s is refused too, because it would not do what it appears to say", (text) => {
+  expect(acceptsRules([text])).toBe(false);
+});
+
+test.each(["deny other.example.com", `deny ${HOST}:8443`])(
+  "%s is refused for a secret that is never sent there",
+  (text) => expect([acceptsRules([text]), acceptsRules([text], true)]).toEqual([true, false]),
+);
+
+test.each(["*", "api.*.com", "https://example.com", "10.0.0.1-9"])("no list takes %s", (entry) => {
+  const lists = destinations.titles.flatMap(listCode);
+  expect(lists.filter((list) => acceptsDestination(list, entry))).toEqual([]);
+});
