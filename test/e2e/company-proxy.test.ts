@@ -54,7 +54,8 @@ afterAll(async () => {
   await close();
 });
 
-test("without the proxy's certificate, doctor, a pull and a secret's request name ca_file", async () => {
+test("the node and its guests work through the proxy, under their rules, and show no password", async () => {
+  // Without the proxy's certificate, doctor, a pull and a secret's request name ca_file.
   const findings = await run("doctor");
   expect(findings).toMatch(/fail +proxy .* unknown authority\n +fix: .*ca_file/);
   expect(findings).toMatch(/fail +ca_file .* does not exist/);
@@ -62,21 +63,19 @@ test("without the proxy's certificate, doctor, a pull and a secret's request nam
   expect(await get(`https://${HOST}/`)).toContain("502");
   expect(await run("sandbox requests box --json")).toContain("ca_file");
   expect(web.seen).toEqual([]);
-});
 
-test("with it, and without a restart, the node pulls an image and adds a secret", async () => {
+  // With the certificate, and without a restart, the node pulls an image and adds a secret.
   writeFileSync(caFile, squid.authority);
-  const findings = await run("doctor --url https://registry.example.test");
-  expect(findings).toMatch(/ok +proxy +https:..registry.example.test responds through the proxy/);
-  expect(findings).not.toMatch(/(warn|fail) +(proxy|ca_file)/);
+  const repaired = await run("doctor --url https://registry.example.test");
+  expect(repaired).toMatch(/ok +proxy +https:..registry.example.test responds through the proxy/);
+  expect(repaired).not.toMatch(/(warn|fail) +(proxy|ca_file)/);
   await run("pull registry.example.test/demo");
   expect(await run("images")).toContain("registry.example.test/demo");
   expect(squid.readLog()).toContain("node GET https://registry.example.test/v2/demo/blobs/");
   await waitFor("the secret's request", async () => /got \*+/.test(await get(`https://${HOST}/`)));
   expect(web.lastAuthorization()).toBe(VALUE);
-});
 
-test("a guest that is older than the certificate gets it, and a changed one too", async () => {
+  // A guest that is older than the certificate gets it, and a changed one too.
   const readTrusted = () =>
     sh('cat "$SSL_CERT_FILE"; echo; echo and; cat "$NODE_EXTRA_CA_CERTS"').then((text) =>
       text.split("\nand\n"),
@@ -86,9 +85,8 @@ test("a guest that is older than the certificate gets it, and a changed one too"
   writeFileSync(caFile, squid.authority + next);
   for (const text of await readTrusted()) expect(text).toContain(next.trim());
   expect(await run("run --rm -q web sh -c", 'cat "$REQUESTS_CA_BUNDLE"')).toContain(next.trim());
-});
 
-test("plain HTTP passes Squid's default rules, and its error pages show no login", async () => {
+  // Plain HTTP passes Squid's default rules, and its error pages show no login.
   expect(await get("http://deb.example.test/InRelease")).toMatch(/^got tc_placeholder_/);
   expect(web.seen.at(-1)?.headers).not.toHaveProperty("proxy-authorization");
   expect(await get("http://11.0.0.1:8080/by-address")).toMatch(/^got /);
@@ -98,9 +96,8 @@ test("plain HTTP passes Squid's default rules, and its error pages show no login
     /^HTTP\/1.1 200.*TRACE /s,
   );
   expect(await send("11.0.0.1 81", "GET / HTTP/1.1\\r\\nHost: 11.0.0.1:81")).toMatch(/403.*squid/s);
-});
 
-test("network rules hold for names that only the proxy resolves", async () => {
+  // Network rules hold for names that only the proxy resolves.
   expect(await get("http://other.example.test:8080/")).toContain("403");
   expect(await sh("busybox nslookup wiki.internal || echo unknown")).not.toContain("198.19");
   expect(await send("198.19.255.254 80", "GET / HTTP/1.1\\r\\nHost: localhost")).toContain("deny");
@@ -115,9 +112,8 @@ test("network rules hold for names that only the proxy resolves", async () => {
   expect(await send("198.19.255.254 80", other)).toContain("do not allow the site other.example");
   expect(web.seen.map(({ url }) => url)).toEqual(["/allowed"]);
   await run("sandbox network box --open");
-});
 
-test("a change of the rules ends a connection that only its name had allowed", async () => {
+  // A change of the rules ends a connection that only its name had allowed.
   const response = new Promise<NodeJS.WritableStream>((resolve) =>
     web.handlers.set("/endless", (_request, stream) => resolve(stream.writeHead(200))),
   );
@@ -126,9 +122,8 @@ test("a change of the rules ends a connection that only its name had allowed", a
   await run("sandbox network box --no-allow-internet-access --allow-out deb.example.test");
   expect(await download).toMatch(/begun|wget: /);
   await run("sandbox network box --open");
-});
 
-test("HTTP rules hold, also for a guest that uses the proxy itself", async () => {
+  // HTTP rules hold, also for a guest that uses the proxy itself.
   const own = () => send(PROXY.replace(":", " "), `GET http://${HOST}/own HTTP/1.1\\r\\nHost: x`);
   expect(await own()).toContain("407 Proxy Authentication Required");
   await run(`sandbox egress box --http`, `deny ${HOST}/billing`);
@@ -136,11 +131,10 @@ test("HTTP rules hold, also for a guest that uses the proxy itself", async () =>
   expect(await get(`http://${HOST}/billing`)).toContain("403");
   expect(await get(`http://${HOST}/models`)).toMatch(/^got /);
   expect(squid.readLog()).not.toContain("/billing");
-});
 
-test("the proxy's password is in no output and no log", async () => {
+  // The proxy's password is in no output and no log.
   await run("sandbox requests box --json");
-  await run("nodes --json");
+  expect(await run("node list --json")).toContain("node_id");
   await sh("busybox env");
   expect(printed + daemon.output).not.toMatch(PASSWORD_FORMS);
 });

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { request, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from "vitest";
 import { addCustomer, callsWith, type Call } from "../support/customers.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
@@ -36,11 +36,14 @@ beforeAll(async () => {
   const made = await a.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
   const admin = callsWith([a, b], String(made.body["token"]));
   customer = await addCustomer([a, b], admin, "acme", { max_lifetime_s: LIFETIME_S });
+});
+beforeEach(async () => {
   const wanted = { templateID: "web", network: { allowPublicTraffic: false } };
   ({ body: sandbox } = await send("POST", "/sandboxes", { ...wanted, distributionScope: ["a"] }));
   expect(sandbox).toMatchObject({ clientID: "a" });
   id = String(sandbox["sandboxID"]);
 });
+afterEach(() => send("DELETE", `/sandboxes/${id}`));
 afterAll(async () => {
   for (const daemon of [a, b]) await daemon.remove();
 });
@@ -63,6 +66,12 @@ function startCommand(script: string, token = String(sandbox["envdAccessToken"])
     "x-access-token": token,
   };
   return open("/process.Process/Start", headers, Buffer.concat([length, message]));
+}
+
+async function startEcho(): Promise<void> {
+  const write = `cat >/tmp/echo <<'EOF'\n${ECHO}EOF\nbusybox chmod +x /tmp/echo`;
+  const serve = `${write}; busybox nc -ll -p 81 -e /tmp/echo >/dev/null 2>&1 &`;
+  await text(await startCommand(serve));
 }
 
 const openPort = (headers: Record<string, string> = {}) =>
@@ -89,9 +98,7 @@ it("without a timeout, only its project's lifetime ends it", async () => {
 });
 
 it("its ports get the keys of its own programs, but no token of the cluster", async () => {
-  const write = `cat >/tmp/echo <<'EOF'\n${ECHO}EOF\nbusybox chmod +x /tmp/echo`;
-  const serve = `${write}; busybox nc -ll -p 81 -e /tmp/echo >/dev/null 2>&1 &`;
-  await text(await startCommand(serve));
+  await startEcho();
   const readHead = async (key: string) => {
     let head = "";
     for await (const part of await openPort({ "x-api-key": key })) {
@@ -106,6 +113,7 @@ it("its ports get the keys of its own programs, but no token of the cluster", as
 });
 
 it("commands and connections hold its idle timeout back, but lists and strangers do not", async () => {
+  await startEcho();
   await send("POST", `/sandboxes/${id}/timeout`, { timeout: 3_600 });
   const json = { authorization: `Bearer ${customer.token}`, "content-type": "application/json" };
   const command = JSON.stringify({ command: ["sleep", "600"] });
@@ -129,6 +137,7 @@ it("commands and connections hold its idle timeout back, but lists and strangers
 });
 
 it("it is listed while it is paused, keeps its timeout, and is deleted when that is over", async () => {
+  await send("POST", `/sandboxes/${id}/timeout`, { timeout: 3_600 });
   expect((await send("POST", `/sandboxes/${id}/pause`)).status).toBe(204);
   expect((await send("GET", "/sandboxes")).body).toMatchObject([
     { sandboxID: id, state: "paused" },

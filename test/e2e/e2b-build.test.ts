@@ -1,11 +1,26 @@
 /** The unmodified E2B SDK builds templates, and starts sandboxes from them. */
 import { expect, it } from "vitest";
 import type { Row } from "../support/daemon.ts";
-import { daemon, EVERY_STEP, sdk, useE2bBuilder } from "./setup/e2b-builder.ts";
+import { daemon, sdk, useE2bBuilder } from "./setup/e2b-builder.ts";
+
+/** An expression for `sdk`: a template with every kind of step, and a start command. */
+const EVERY_STEP = `begin().fromImage(IMAGE)
+  .setEnvs({ COLOUR: "blue" })
+  .setEnvs({ SHADE: "dark $COLOUR $(no)" })
+  .copy("app", "app")
+  .copy("*.txt", "/texts/", { user: "root", mode: 0o640 })
+  .copy("b", "/texts/c", { forceUpload: false, resolveSymlinks: false, gzip: true })
+  .runCmd("pwd; cat app/main.txt app/deep/one.txt; echo $SHADE; echo made > made")
+  .setWorkdir("/srv/work")
+  .runCmd(["busybox id -un", "busybox touch here"])
+  .setUser("worker")
+  .runCmd("busybox id -un; busybox id -un > ~/who")
+  .runCmd("busybox id -un", { user: "root" })
+  .setStartCmd("busybox httpd -f -p 8090 -h /texts", waitForPort(8090))`;
 
 useE2bBuilder();
 
-it("every kind of step, a start command, tags, and a second build from the cache", async () => {
+it("every kind of step, a start command, a second build from the cache, and tags and names", async () => {
   const found = (await sdk(`
     const template = () => ${EVERY_STEP};
     const first = await build(template(), "built:v1.0", { tags: ["default"] });
@@ -26,9 +41,8 @@ it("every kind of step, a start command, tags, and a second build from the cache
   expect((found.second["log"] as string[]).join("\n")).toMatch(/known from an earlier build/);
   expect(found.tags.map(({ tag }) => tag).sort()).toEqual(["default", "v1.0"]);
   expect(found.exists).toBe(true);
-});
 
-it("invalid tags are refused as a whole, and the tag routes page through the others", async () => {
+  // Invalid tags are refused as a whole, and the tag routes page through the others.
   const refused = await sdk(`
     const assign = (tags) => Template.assignTags("built", tags).then(() => "", (error) => error.message.slice(0, 3));
     return [await assign(["fine", ":x"]), await assign("built:"), await assign("other:x"), await assign("stable")];`);
@@ -41,9 +55,8 @@ it("invalid tags are refused as a whole, and the tag routes page through the oth
   expect(first["tags"]).toMatchObject([{ tag: "default", hasMore: true }, { tag: "stable" }]);
   const rest = await get(`groups?sort=name_asc&tagsCursor=${String(first["nextCursor"])}`);
   expect(rest).toMatchObject({ tags: [{ tag: "v1.0" }], nextCursor: null });
-});
 
-it("a name of 128 characters or with the prefix of an id is taken, but no template's id", async () => {
+  // A name of 128 characters or with the prefix of an id is taken, but no template's id.
   const reserve = async (name: unknown) =>
     (await daemon.request("POST", "/e2b/v3/templates", { name })).status;
   const { template_id } = await daemon.get("/v1/templates/built");

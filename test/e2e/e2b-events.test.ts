@@ -10,7 +10,6 @@ const TYPES = ["created", "updated", "checkpointed", "paused", "resumed", "kille
   (name) => `sandbox.lifecycle.${name}`,
 );
 let receiver: Receiver;
-let hook: Row;
 
 const list = async (call: Call, path: string) =>
   (await call(0, "GET", `/e2b/events/${path}`)).body as unknown as Row[];
@@ -22,10 +21,10 @@ beforeAll(async () => {
 });
 afterAll(() => receiver.close());
 
-it("a webhook and the list get each event of a sandbox's life, from any node", async () => {
+it("a webhook and the list get each event of a sandbox's life, and only its project sees them", async () => {
   const settings = { name: "My hook", url: `${receiver.url}/in`, events: TYPES };
   const made = await own(0, "POST", "/e2b/events/webhooks", { ...settings, signatureSecret: "s3" });
-  hook = made.body;
+  const hook = made.body;
   expect(made).toEqual({
     status: 201,
     body: {
@@ -64,10 +63,8 @@ it("a webhook and the list get each event of a sandbox's life, from any node", a
     const signature = createHash("sha256").update(`s3${body}`).digest("base64").slice(0, -1);
     expect(headers).toMatchObject({ "e2b-signature": signature, "e2b-webhook-id": hook["id"] });
   }
-});
 
-it("only its project sees, changes and deletes a webhook", async () => {
-  const path = `/e2b/events/webhooks/${String(hook["id"])}`;
+  // Only its project sees, changes and deletes a webhook.
   expect(await list(other, "webhooks")).toEqual([]);
   expect(await other(0, "DELETE", path)).toMatchObject({ status: 404 });
   expect((await own(0, "PATCH", path, { enabled: false })).body).toEqual({

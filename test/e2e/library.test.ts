@@ -162,7 +162,9 @@ test("a main command reaches another sandbox by its name in a network", async ()
   expect(await sandbox.info()).toMatchObject({ status: "PAUSED" });
   await network.resume();
   const [copy] = await network.fork();
-  expect((await copy!.info()).members).toHaveLength(1);
+  const { members } = await copy!.info();
+  expect(members).toHaveLength(1);
+  await (await client.getSandbox(members[0]!.sandbox_id)).delete();
   await network.disconnect(sandbox);
   await (await client.getNetwork("back")).delete();
   expect(await client.listNetworks()).toMatchObject([{ name: copy!.name }]);

@@ -1,5 +1,5 @@
 /** `templatecenter mcp` with the official SDK's client, and real guests. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { type TestDaemon, waitFor } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { connectMcp } from "./setup/mcp-client.ts";
@@ -14,6 +14,14 @@ afterAll(() => daemon.remove());
 const connect = (...flags: string[]) => connectMcp(daemon, "--image", "web", ...flags);
 
 const listIds = async () => (await daemon.items("/v1/sandboxes")).map((one) => one["sandbox_id"]);
+
+// Tests count sandboxes and snapshots, and a token closes TCP to their requests.
+beforeEach(async () => {
+  await daemon.cli(["token", "reset"]);
+  for (const id of await listIds()) await daemon.request("DELETE", `/v1/sandboxes/${String(id)}`);
+  for (const { snapshot_id } of await daemon.items("/v1/snapshots"))
+    await daemon.request("DELETE", `/v1/snapshots/${String(snapshot_id)}`);
+});
 
 test("an agent works in a sandbox, with bounded time and output", async () => {
   const { client, call } = await connect();
@@ -130,9 +138,9 @@ test("an agent starts no snapshot, commit or path of the user, unless --image na
     await named.call("create_sandbox"),
   );
   await expect(call("create_sandbox", { image })).rejects.toThrow("another MCP server");
+  await daemon.request("DELETE", "/v1/tags/saved-tag");
 });
 
-// The last test, because requests over TCP need a token from here on.
 test("the tools reach neither other sandboxes nor more than the token allows", async () => {
   await daemon.request("POST", "/v1/sandboxes", { template_id: "web", name: "other" });
   await expect((await connect()).call("delete_sandbox", { sandbox_id: "other" })).rejects.toThrow(

@@ -65,18 +65,3 @@ export const sdk = (body: string): Promise<unknown> => {
     ${body}`;
   return evaluateSdk(script, { env });
 };
-
-/** An expression for `sdk`: a template with every kind of step, and a start command. */
-export const EVERY_STEP = `begin().fromImage(IMAGE)
-  .setEnvs({ COLOUR: "blue" })
-  .setEnvs({ SHADE: "dark $COLOUR $(no)" })
-  .copy("app", "app")
-  .copy("*.txt", "/texts/", { user: "root", mode: 0o640 })
-  .copy("b", "/texts/c", { forceUpload: false, resolveSymlinks: false, gzip: true })
-  .runCmd("pwd; cat app/main.txt app/deep/one.txt; echo $SHADE; echo made > made")
-  .setWorkdir("/srv/work")
-  .runCmd(["busybox id -un", "busybox touch here"])
-  .setUser("worker")
-  .runCmd("busybox id -un; busybox id -un > ~/who")
-  .runCmd("busybox id -un", { user: "root" })
-  .setStartCmd("busybox httpd -f -p 8090 -h /texts", waitForPort(8090))`;
