@@ -1,4 +1,4 @@
-// A part of `npm run check`: the manifest lists every test file, and its slices fit into CI.
+// A part of `npm run check`: the manifest names what exists, and its slices fit into CI.
 import { readManifest } from "./suites/manifest.mjs";
 import { checkEntries, checkSlices } from "./suites/problems.mjs";
 

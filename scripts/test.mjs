@@ -2,14 +2,7 @@
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
 import { selectChanged } from "./suites/changed.mjs";
-import {
-  MAX_CHEAP_SECONDS,
-  countSlices,
-  estimateSeconds,
-  isCheap,
-  readManifest,
-  recordSeconds,
-} from "./suites/manifest.mjs";
+import { SLICES, estimateSeconds, readManifest, recordSeconds } from "./suites/manifest.mjs";
 import { prepare } from "./suites/prepare.mjs";
 import { checkEntries } from "./suites/problems.mjs";
 import { describeTotals, printSlowestAndFailed, runEntries } from "./suites/run.mjs";
@@ -17,7 +10,6 @@ import { describeTotals, printSlowestAndFailed, runEntries } from "./suites/run.
 const USAGE = `npm test [-- TEXT...]             the quick suite, or its tests with a TEXT in their path
 npm run test:system [-- TEXT...]  the system suite, or some of its tests
 npm run test:slow -- N...         slices of the slow tests
-npm run test:slow -- cheap [N...] the slow tests of at most ${MAX_CHEAP_SECONDS} seconds, and these slices
 npm run test:changed -- COMMIT    the slow tests of what has changed since COMMIT
 npm run test:files -- TEXT...     the tests of any suite with a TEXT in their path
 npm run test:release [-- PART...] everything with a new seed; a PART is quick, system, N or release
@@ -40,9 +32,8 @@ function filterByPath(entries, texts) {
 
 /** Returns the parts of the run, each with a title and its entries. */
 function selectParts(all, command, words) {
-  const slices = Array.from({ length: countSlices(all) }, (_, index) => String(index + 1));
+  const slices = SLICES.map(String);
   const toPart = (word) => {
-    if (word === "cheap") return { title: word, entries: all.filter(isCheap) };
     const title = slices.includes(word) ? `slow ${word}` : word;
     return { title, entries: all.filter(({ suite }) => suite === title) };
   };
@@ -58,11 +49,7 @@ function selectParts(all, command, words) {
   if (command === "quick" || command === "system") {
     return toOnlyPart(filterByPath(toPart(command).entries, words));
   }
-  if (command === "slow") {
-    // A cheap test is also in a slice, and must not run twice.
-    const chosen = new Set(choose(words, ["cheap", ...slices]).flatMap(({ entries }) => entries));
-    return [{ title: `slow ${words.join(" ")}`, entries: [...chosen] }];
-  }
+  if (command === "slow") return choose(words, slices);
   if (command === "release") {
     const known = ["quick", "system", ...slices, "release"];
     return choose(words.length === 0 ? known : words, known);

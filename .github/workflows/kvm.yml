@@ -24,35 +24,29 @@ env:
   NODE_VERSION: "26"
 
 jobs:
-  plan:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 5
-    outputs:
-      commands: ${{ steps.matrix.outputs.commands }}
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: ${{ env.NODE_VERSION }}
-      - id: matrix
-        run: |
-          commands=$(node scripts/ci-matrix.mjs)
-          echo "commands=$commands" >>"$GITHUB_OUTPUT"
-
   # These steps change the host for good, so they suit only a machine that is discarded afterwards.
   # The runner's image has Chromium, and each command installs the other packages that it needs.
   # AppArmor keeps restricting user namespaces, as on an operator's Ubuntu: the daemon needs none.
   test:
     name: ${{ matrix.command }}
-    needs: plan
     runs-on: ubuntu-24.04
     timeout-minutes: 75
     strategy:
       fail-fast: false
       matrix:
-        command: ${{ fromJSON(needs.plan.outputs.commands) }}
+        command:
+          - check
+          - demo -- --exit
+          - test
+          - test:system
+          - test:slow -- 1
+          - test:slow -- 2
+          - test:slow -- 3
+          - test:slow -- 4
+          - test:slow -- 5
+          - test:slow -- 6
+          - test:slow -- 7
+          - test:slow -- 8
     steps:
       # Some tests run daemons as users of their own. The rule outlasts the installation of QEMU.
       - name: Let every user open /dev/kvm
@@ -67,7 +61,7 @@ jobs:
 
       - uses: actions/checkout@v5
         with:
-          # The upgrade tests build the released versions from their commits.
+          # Some tests build a released version from its commit.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v5

@@ -2,10 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { isCheap, root, toPath } from "./manifest.mjs";
-
-/** Tests, prose and the settings of checks. Every other file is a source, also in a new folder. */
-const NOT_SOURCE = /^(test\/|docs\/|\.|LICENSE$|eslint\.config\.|knip\.json$)|\.md$/;
+import { root, toPath } from "./manifest.mjs";
 
 function listFromGit(...args) {
   const { status, stdout, stderr, error } = spawnSync("git", args, { cwd: root, encoding: "utf8" });
@@ -35,30 +32,14 @@ function listTestCode(start) {
   return paths;
 }
 
-/**
- * Returns a function from a changed file to the slow tests that the change concerns.
- * @param {readonly import("./manifest.mjs").Entry[]} entries
- */
-export function createSelector(entries) {
-  const slow = entries
-    .filter(({ slice }) => slice !== undefined)
-    .map((entry) => ({
-      entry,
-      prefixes: entry.sources.map((source) => join(source, "/")),
-      testCode: listTestCode(toPath(entry)),
-    }));
-  return (path) => {
-    const listing = slow.filter(
-      ({ prefixes, testCode }) =>
-        testCode.has(path) || prefixes.some((prefix) => `${path}/`.startsWith(prefix)),
-    );
-    // A source that no test lists is usually shared code, on which any test may depend.
-    if (listing.length === 0 && !NOT_SOURCE.test(path)) return entries.filter(isCheap);
-    return listing.map(({ entry }) => entry);
-  };
-}
-
+/** @param {readonly import("./manifest.mjs").Entry[]} entries */
 export function selectChanged(entries, commit) {
-  const chosen = new Set(listChanges(commit).flatMap(createSelector(entries)));
-  return entries.filter((entry) => chosen.has(entry));
+  const changes = listChanges(commit);
+  return entries.filter((entry) => {
+    if (entry.slice === undefined) return false;
+    const testCode = listTestCode(toPath(entry));
+    const isSource = (path) =>
+      entry.sources.some((source) => `${path}/`.startsWith(join(source, "/")));
+    return changes.some((path) => testCode.has(path) || isSource(path));
+  });
 }

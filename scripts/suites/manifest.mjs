@@ -1,5 +1,5 @@
 // Reads and writes test/manifest.txt, whose first lines describe its format.
-import { readFileSync, writeFileSync } from "node:fs";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 /**
@@ -16,25 +16,30 @@ export const root = join(import.meta.dirname, "../..");
 export const MANIFEST = "test/manifest.txt";
 /** Holds the number of the slice that CI runs. */
 export const COUNTER = ".ci/slice";
-export const MAX_CHEAP_SECONDS = 30;
+/** CI runs one slice for each change, so every slow test runs within this many changes. */
+export const SLICES = [1, 2, 3, 4, 5, 6, 7, 8];
+
+const UNLISTED = { suite: "quick", slice: undefined, seconds: 0, needs: [], sources: [] };
 
 const toWords = (text) => text.split(/\s+/).filter((word) => word !== "");
 const isEntry = (line) => !/^\s*(#|$)/.test(line);
 
 function parseLine(line, number) {
   const fields = line.split("|").map((field) => toWords(field).join(" "));
-  const [name, suite, seconds, needs, sources] = fields;
+  const [name, suite, seconds, needs = "", sources = ""] = fields;
   const refuse = (text) => {
     throw new Error(`${MANIFEST}, line ${number}: ${text}`);
   };
-  if (fields.length !== 5) refuse("expected TEST | SUITE | SECONDS | NEEDS | SOURCES");
-  const match = /^(?:quick|system|release|slow ([1-9]\d*))$/.exec(suite);
-  if (match === null) refuse(`the suite is quick, system, "slow N" or release, not "${suite}"`);
+  if (fields.length < 3 || fields.length > 5)
+    refuse("expected TEST | SUITE | SECONDS | NEEDS | SOURCES");
+  const slice = SLICES.find((number) => suite === `slow ${number}`);
+  if (slice === undefined && !["quick", "system", "release"].includes(suite))
+    refuse(`the suite is quick, system, slow 1 to ${SLICES.length}, or release, not "${suite}"`);
   if (!/^\d+$/.test(seconds)) refuse(`the seconds are a whole number, not "${seconds}"`);
   return {
     name,
     suite,
-    slice: match[1] === undefined ? undefined : Number(match[1]),
+    slice,
     seconds: Number(seconds),
     needs: toWords(needs),
     sources: toWords(sources),
@@ -46,18 +51,22 @@ const parseManifest = (text) =>
     .split(/\r\n?|\n/)
     .flatMap((line, index) => (isEntry(line) ? parseLine(line, index + 1) : []));
 
-/** @returns {Entry[]} */
-export const readManifest = () => parseManifest(readFileSync(join(root, MANIFEST), "utf8"));
+/**
+ * Lists every test. A file without a line is a quick test, so that no test can be left out.
+ * @returns {Entry[]}
+ */
+export function readManifest() {
+  const listed = parseManifest(readFileSync(join(root, MANIFEST), "utf8"));
+  const names = new Set(listed.map(({ name }) => name));
+  const files = globSync("test/**/*.test.ts", { cwd: root, exclude: ["**/node_modules"] });
+  const unlisted = files.filter((name) => !names.has(name)).toSorted();
+  return [...listed, ...unlisted.map((name) => ({ name, ...UNLISTED }))];
+}
 
 /** Every other entry is a program with its arguments. */
 export const isTestFile = ({ name }) => name.endsWith(".test.ts");
 
-/** CI runs a cheap test each time, and any other slow test only with its slice. */
-export const isCheap = ({ slice, seconds }) => slice !== undefined && seconds <= MAX_CHEAP_SECONDS;
-
 export const toPath = ({ name }) => name.split(" ")[0];
-
-export const countSlices = (entries) => Math.max(0, ...entries.map(({ slice = 0 }) => slice));
 
 export const readCounter = () => Number(readFileSync(join(root, COUNTER), "utf8"));
 
@@ -81,7 +90,8 @@ export function recordSeconds(results) {
     return line
       .split("|")
       .with(2, ` ${Math.round(result.seconds)} `)
-      .join("|");
+      .join("|")
+      .trimEnd();
   };
   writeFileSync(path, readFileSync(path, "utf8").split("\n").map(update).join("\n"));
 }

@@ -1,30 +1,26 @@
-// Compares the manifest with the repository, so that no test is left out of every suite.
-import { existsSync, readdirSync } from "node:fs";
+// Compares the manifest with the repository, and with the time that CI has.
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { NEEDS } from "../setup/needs.mjs";
 import {
   COUNTER,
   MANIFEST,
-  MAX_CHEAP_SECONDS,
-  countSlices,
+  SLICES,
   estimateSeconds,
-  isCheap,
   readCounter,
   root,
   toPath,
 } from "./manifest.mjs";
 
-/** The tests of .ci/run should take 45 minutes. The margin lets a few new tests in without a move. */
-const MAX_CI_MINUTES = 48;
+const MAX_CI_MINUTES = 45;
 /** `npm test` must pass without root, and with the demo's packages alone. */
 const QUICK_NEEDS = ["guests", "process"];
 
-const exists = (path) => existsSync(join(root, path));
-
 function* checkEntry(entry) {
-  const { suite, needs, sources } = entry;
-  if (sources.length === 0) yield "names no source folder";
-  for (const path of [toPath(entry), ...sources]) if (!exists(path)) yield `${path} does not exist`;
+  const { suite, slice, needs, sources } = entry;
+  if (slice !== undefined && sources.length === 0) yield "names no source folder";
+  for (const path of [toPath(entry), ...sources])
+    if (!existsSync(join(root, path))) yield `${path} does not exist`;
   for (const need of needs) {
     if (!Object.hasOwn(NEEDS, need)) yield `scripts/setup/needs.mjs has no need ${need}`;
     else if (suite === "quick" && !QUICK_NEEDS.includes(need)) {
@@ -40,35 +36,18 @@ export function* checkEntries(entries) {
     names.add(entry.name);
     for (const problem of checkEntry(entry)) yield `${MANIFEST}: ${entry.name}: ${problem}`;
   }
-  for (const file of readdirSync(join(root, "test"), { recursive: true })) {
-    const path = `test/${file}`;
-    if (!path.endsWith(".test.ts") || path.includes("/node_modules/") || names.has(path)) continue;
-    yield `${MANIFEST} lacks a line such as: ${path} | quick | 1 | | src/FOLDER`;
-  }
-}
-
-/** Adds up the three commands by which .ci/run runs tests. */
-function estimateCiMinutes(entries, slice) {
-  const estimate = (isChosen) => estimateSeconds(entries.filter(isChosen));
-  const seconds =
-    estimate(({ suite }) => suite === "quick") +
-    estimate(({ suite }) => suite === "system") +
-    estimate((entry) => isCheap(entry) || entry.slice === slice);
-  return Math.ceil(seconds / 60);
 }
 
 export function* checkSlices(entries) {
-  const count = countSlices(entries);
-  for (let number = 1; number <= count; number++) {
-    if (!entries.some(({ slice }) => slice === number))
-      yield `${MANIFEST}: slice ${number} is empty`;
-    const minutes = estimateCiMinutes(entries, number);
+  const estimate = (wanted) => estimateSeconds(entries.filter(({ suite }) => suite === wanted));
+  for (const number of SLICES) {
+    const seconds = estimate("quick") + estimate("system") + estimate(`slow ${number}`);
+    const minutes = Math.ceil(seconds / 60);
     if (minutes > MAX_CI_MINUTES) {
-      yield `${MANIFEST}: with slice ${number}, the tests of CI take ${minutes} minutes, but the limit is ${MAX_CI_MINUTES}; move tests of over ${MAX_CHEAP_SECONDS} seconds to another slice`;
+      yield `${MANIFEST}: with slice ${number}, the tests of CI take ${minutes} minutes, but the limit is ${MAX_CI_MINUTES}; move a test to a shorter slice, or make a test cheaper`;
     }
   }
-  const counter = readCounter();
-  if (!entries.some(({ slice }) => slice === counter)) {
-    yield `${COUNTER} must hold a number from 1 to ${count}`;
+  if (!SLICES.includes(readCounter())) {
+    yield `${COUNTER} must hold a number from 1 to ${SLICES.length}`;
   }
 }
