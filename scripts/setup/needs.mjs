@@ -127,7 +127,7 @@ export const NEEDS = {
 
   /** Small programs that most hosts have. */
   utilities: packages(
-    ...["bzip2", "cpio", "curl", "git", "openssl", "zstd"].map((name) => withProgram(name)),
+    ...["bzip2", "cpio", "curl", "git", "jq", "openssl", "zstd"].map((name) => withProgram(name)),
     withProgram("attr", "getfattr"),
     withProgram("libarchive-tools", "bsdtar"),
     withProgram("libcap2-bin", "getcap"),

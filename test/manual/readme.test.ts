@@ -1,10 +1,10 @@
 /**
- * Runs the README's commands in their order, as an ordinary user, in an unbuilt copy of the project.
+ * Runs the commands of the README and of the tutorial, as an ordinary user, in an unbuilt copy of the project.
  * The host has only loopback, so the npm packages and the guest's kernel are provided in advance.
  */
 import { realpathSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
-import { dirname, join } from "node:path";
+import { dirname } from "node:path";
 import { execa } from "execa";
 import { expect, test } from "vitest";
 import { listProjectFiles } from "../../scripts/lib/project-files.mjs";
@@ -43,36 +43,46 @@ async function run(commands: string) {
   const script = `. ~/state; set -ae -o pipefail; stty cols 120\n${commands}
     { export -p; printf 'cd %q\\n' "$PWD"; } > ~/state`;
   await writeFile(onHost("/home/commands"), script);
-  // A user types into a sandbox's shell when its prompt appears.
-  const type = `until grep -q 'Script done' ~/screen; do
-    ! grep -q '/ # ' ~/screen || \${typed:-echo} 'echo $((6 * 7)) in $HOSTNAME; exit'
-    ! grep -q '42 in' ~/screen || typed=true; sleep 1; done`;
-  return ann(`: > ~/screen; (${type}) | script -qefc 'bash /home/commands' ~/screen`).then(
+  return ann("script -qec 'bash /home/commands' /dev/null").then(
     (output) => ({ exitCode: 0, output }),
     (error: unknown) => ({ exitCode: 1, output: (error as { all: string }).all }),
   );
 }
 
-test(
-  "the whole README works for an ordinary user without a registry",
-  async () => {
-    await prepareClone();
-    const outputs: string[] = [];
-    const write = (path: string, text: string) => writeFile(onHost(join(CLONE, path)), text);
-    await runPage({ run, write }, "README.md", async (block) => {
-      // CI runs this command itself.
-      if (block === "npm test\n") return;
-      const { exitCode, output } = await run(block.replace("npm install e2b", LINK_SDK));
-      expect(exitCode, `${block}\n${output}`).toBe(0);
-      outputs.push(output.replaceAll("\r", ""));
-    });
-    expect(outputs).toEqual([
-      expect.stringMatching(/^accelerator: [^]*^42 in sb-/m),
-      expect.stringMatching(/^hello$/m),
-      expect.stringMatching(/^hello from sb-/m),
-      expect.stringMatching(/^ok +burst +20 [^]*^ok +clean-up [^]*^pause +\d+ ms$/m),
-    ]);
-    expect(await root("cat /proc/[0-9]*/comm || true")).not.toContain("qemu");
-  },
-  scaled(900_000),
-);
+async function write(path: string, text: string): Promise<void> {
+  await writeFile(onHost("/home/text"), text);
+  expect(await run(`install -D -m 644 /home/text ${path}`)).toMatchObject({ exitCode: 0 });
+}
+
+/** @returns the output of the page's `sh` blocks, which the page does not show */
+async function followPage(path: string): Promise<string[]> {
+  await prepareClone();
+  const outputs: string[] = [];
+  await runPage({ run, write }, path, async (block) => {
+    // CI runs `npm test` itself.
+    const commands = block.replace("npm test\n", "").replace("npm install e2b", LINK_SDK);
+    const { exitCode, output } = await run(commands);
+    expect(exitCode, `${block}\n${output}`).toBe(0);
+    outputs.push(output.replaceAll("\r", ""));
+  });
+  expect(await root("cat /proc/[0-9]*/comm || true")).not.toContain("qemu");
+  return outputs;
+}
+
+const timeout = scaled(900_000);
+
+test("the whole README works for an ordinary user without a registry", { timeout }, async () => {
+  expect(await followPage("README.md")).toEqual([
+    expect.stringContaining("The demo succeeded."),
+    expect.stringMatching(/^accelerator: [^]*^quorum: yes/m),
+    expect.stringMatching(/^hello$/m),
+    expect.stringMatching(/^hello from sb-/m),
+    expect.stringMatching(/^ok +burst +20 [^]*^ok +clean-up [^]*^pause +\d+ ms$/m),
+  ]);
+});
+
+test("the whole tutorial works for that user", { timeout }, async () => {
+  expect(await followPage("docs/start/tutorial.md")).toContainEqual(
+    expect.stringMatching(/^quorum: yes/m),
+  );
+});
