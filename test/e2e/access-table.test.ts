@@ -112,14 +112,9 @@ const listSubjects = (): Subject[] => [
   subject("a project's volume", [...OPERATORS, "acme"], "acme-volume", get("/v1/volumes", "/ui/volumes")),
 ];
 
-async function createObjects(): Promise<void> {
+/** Needs a daemon without tokens. */
+async function issueTokens() {
   const operator = await Customer.operator(daemon);
-  const run = async (owner: Customer, request: Row): Promise<string> => {
-    const body = { template_id: "web", ...request };
-    const id = String((await owner.json("POST", "/v1/sandboxes", body))["sandbox_id"]);
-    await owner.shell(id, `echo ${NOTE} >/note`);
-    return id;
-  };
   const issue = async (grant: Grant, request: Row): Promise<Customer> => {
     const customer = await operator.issue(request);
     tokens[grant] = customer.token;
@@ -127,9 +122,21 @@ async function createObjects(): Promise<void> {
   };
   tokens.operator = operator.token;
   for (const role of ["read", "use"] as const) await issue(role, { role });
-  for (const name of ["acme", "zeta"]) await operator.json("POST", "/v1/projects", { name });
-  const acme = await issue("acme", { role: "write", project: "acme" });
   await issue("zeta", { role: "write", project: "zeta" });
+  return { operator, acme: await issue("acme", { role: "write", project: "acme" }) };
+}
+
+const resetTokens = () => cli(daemon, "token reset");
+
+async function createObjects(): Promise<void> {
+  for (const name of ["acme", "zeta"]) await cli(daemon, "project create", name);
+  const { operator, acme } = await issueTokens();
+  const run = async (owner: Customer, request: Row): Promise<string> => {
+    const body = { template_id: "web", ...request };
+    const id = String((await owner.json("POST", "/v1/sandboxes", body))["sandbox_id"]);
+    await owner.shell(id, `echo ${NOTE} >/note`);
+    return id;
+  };
   await cli(daemon, "tpl share web");
   boxes.work = await run(operator, { name: "work", env: { KEY: VALUE } });
   boxes.open = await run(operator, { public_ports: true });
@@ -156,6 +163,7 @@ beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-access-"));
   ({ daemon, templateId: ids.shared } = await startWebDaemon());
   await createObjects();
+  await resetTokens();
 }, scaled(240_000));
 afterAll(async () => {
   await daemon.remove();
@@ -208,6 +216,11 @@ function expectTable(cases: readonly Case[]): void {
 const tokenOf = (grant: Grant) => () => withToken(daemon, tokens[grant] ?? "");
 
 describe("with access tokens", () => {
+  beforeAll(async () => {
+    await issueTokens();
+    return resetTokens;
+  });
+
   expectTable([
     ["a user of the socket", "operator", () => overSocket(daemon)],
     ["the daemon's user over TCP", "nothing", () => sendWith(daemon.url)],
@@ -262,10 +275,6 @@ describe("with access tokens", () => {
 });
 
 describe("without any token", () => {
-  beforeAll(async () => {
-    await cli(daemon, "token reset");
-  });
-
   expectTable([
     ["the daemon's user over TCP", "operator", () => sendWith(daemon.url)],
     ["another user of the host", "nothing", () => asOtherUser(daemon)],
@@ -297,10 +306,13 @@ describe("without any token", () => {
 
 describe("with only api_token_file", () => {
   beforeAll(async () => {
-    await cli(daemon, "token reset");
     await writeFile(join(dir, "token"), FILE_TOKEN);
     await daemon.stop();
     await daemon.start({ flags: ["--api-token-file", join(dir, "token")] });
+    return async () => {
+      await daemon.stop();
+      await daemon.start();
+    };
   });
 
   expectTable([

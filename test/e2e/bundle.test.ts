@@ -4,7 +4,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { signedBytes } from "../../src/daemon/control/bundles/exports.ts";
 import { paddingBytes, tarHeader } from "../../src/daemon/control/bundles/tar.ts";
@@ -37,6 +37,8 @@ beforeAll(async () => {
   templateId = job.template_id;
   const written = await from.cli(["tpl", "export", "web", "-o", bundle]);
   expect(written).toEqual({ code: 0, stdout: `${bundle}\n`, stderr: "" });
+  const { stderr } = await to.cli(["import", bundle]);
+  key = /--trust (12D3KooW\w+)/.exec(stderr)?.[1] ?? expect.unreachable(stderr);
 });
 
 afterAll(async () => {
@@ -87,13 +89,78 @@ async function signedAgain(
   return Buffer.concat([...head, member("bundle.sha256", sum), Buffer.alloc(1_024)]);
 }
 
+/** The bundle becomes a READY template with the same bytes. */
+async function importBundle(target: TestDaemon): Promise<void> {
+  const imported = await target.cli(["import", bundle, "--trust", key, "--wait", "--json"]);
+  expect(imported).toMatchObject({ code: 0, stderr: "" });
+  expect(JSON.parse(imported.stdout)).toMatchObject({
+    template_id: templateId,
+    outcome: "accepted",
+    signed_by: { key, node_id: "from", cluster_id: "" },
+  });
+  const [there, here] = await Promise.all(
+    [from, target].map((daemon) => daemon.get(`/v1/templates/${templateId}`)),
+  );
+  for (const name of ["artifact_digest", "artifact_id", "image_info", "labels", "created_at"]) {
+    expect(here?.[name], name).toEqual(there?.[name]);
+  }
+  expect(here).toMatchObject({ status: "READY", display_name: "web", desired_nodes: ["to"] });
+  const verified = await target.cli(["resolve", "web", "--json"]);
+  expect(verified.code).toBe(0);
+  expect(await target.names("work/artifacts")).toEqual([]);
+  const content = (daemon: TestDaemon) => join(daemon.dataDir, "artifacts/sha256");
+  const [hex = ""] = await target.names("artifacts/sha256");
+  const files = [from, target].map((daemon) => join(content(daemon), hex, "rootfs.ext4"));
+  const [a, b] = await Promise.all(files.map(sparseManifest));
+  expect(b?.manifest.sizeBytes).toBeGreaterThan(0);
+  expect(b).toEqual(a);
+}
+
+/** The bundle brings the provenance of its artifact, and is refused if that was changed. */
+async function checkProvenance(target: TestDaemon): Promise<void> {
+  const { artifact_id } = await target.get(`/v1/templates/${templateId}`);
+  const artifact = await target.get(`/v1/artifacts/${String(artifact_id)}`);
+  expect(artifact).toMatchObject({
+    provenance_status: "foreign",
+    provenance: { node_id: "from", key },
+  });
+  const packages = await target.request("GET", `/v1/artifacts/${String(artifact_id)}/packages`);
+  expect(packages).toMatchObject({ status: 404, body: { code: "packages_unknown" } });
+  const forger = await openSigner({ dataDir: dir, nodeId: "forger", hostMark: "here" });
+  const forged = await signedAgain(await readFile(bundle), forger, (manifest) =>
+    manifest.replace(/("image_ref": ")[^"]*/, "$1docker.io/library/debian:12"),
+  );
+  const refused = await upload(target, forged, `?trust=${forger.key}&new_id=true`);
+  expect(refused).toMatchObject({ status: 403, body: { code: "provenance_invalid" } });
+  expect(await target.names("work/artifacts")).toEqual([]);
+}
+
+/** An import changes nothing if the template exists, and gives a new id on request. */
+async function importAgain(target: TestDaemon): Promise<void> {
+  const again = await upload(target, await readFile(bundle), `?trust=${key}`);
+  expect(again).toMatchObject({ status: 200, body: { outcome: "present", job_id: "" } });
+  const bytes = await readFile(bundle);
+  const second = await upload(target, bytes, `?trust=${key}&new_id=true&display_name=second`);
+  expect(second).toMatchObject({ status: 202, body: { outcome: "accepted" } });
+  const job = await target.ended(String(second.body["job_id"]));
+  expect(job).toMatchObject({ status: "READY", operation: "IMPORT" });
+  expect(job.template_id).not.toBe(templateId);
+  const request = await target.get(`/v1/templates/${job.template_id}/request`);
+  expect(JSON.stringify(request)).not.toContain(templateId);
+  expect(await target.get("/v1/templates/second")).toMatchObject({ template_id: job.template_id });
+  // An imported template can be exported again, signed by this node.
+  const own = join(dir, "own.bundle");
+  expect((await target.cli(["tpl", "export", "second", "-o", own])).code).toBe(0);
+  const back = await upload(target, await readFile(own));
+  expect(back).toMatchObject({ status: 200, body: { outcome: "present" } });
+}
+
 describe("a bundle", () => {
   it("is refused by a cluster that does not trust its signer, and the error names the signer", async () => {
     const refused = await to.cli(["import", bundle]);
     expect(refused.code).toBe(8);
-    key = /--trust (12D3KooW\w+)/.exec(refused.stderr)?.[1] ?? "";
+    expect(refused.stderr).toContain(`--trust ${key}`);
     expect(refused.stderr).toMatch(/it says: node from of a node outside of a cluster/);
-    expect(key).not.toBe("");
     const other = `12D3KooWSPxQHe7ExzqzNNaaFBeRAPdCPADExbWjC3ZaYdwHMd1z`;
     expect((await to.cli(["import", bundle, "--trust", other])).code).toBe(8);
     await expectNothing(to);
@@ -146,67 +213,13 @@ describe("a bundle", () => {
     await expectNothing(to);
   });
 
-  it("becomes a READY template with the same bytes", async () => {
-    const imported = await to.cli(["import", bundle, "--trust", key, "--wait", "--json"]);
-    expect(imported).toMatchObject({ code: 0, stderr: "" });
-    expect(JSON.parse(imported.stdout)).toMatchObject({
-      template_id: templateId,
-      outcome: "accepted",
-      signed_by: { key, node_id: "from", cluster_id: "" },
-    });
-    const [there, here] = await Promise.all(
-      [from, to].map((daemon) => daemon.get(`/v1/templates/${templateId}`)),
-    );
-    for (const name of ["artifact_digest", "artifact_id", "image_info", "labels", "created_at"]) {
-      expect(here?.[name], name).toEqual(there?.[name]);
-    }
-    expect(here).toMatchObject({ status: "READY", display_name: "web", desired_nodes: ["to"] });
-    const verified = await to.cli(["resolve", "web", "--json"]);
-    expect(verified.code).toBe(0);
-    expect(await to.names("work/artifacts")).toEqual([]);
-    const content = (daemon: TestDaemon) => join(daemon.dataDir, "artifacts/sha256");
-    const [hex = ""] = await to.names("artifacts/sha256");
-    const files = [from, to].map((daemon) => join(content(daemon), hex, "rootfs.ext4"));
-    const [a, b] = await Promise.all(files.map(sparseManifest));
-    expect(b?.manifest.sizeBytes).toBeGreaterThan(0);
-    expect(b).toEqual(a);
-  });
-
-  it("brings the provenance of its artifact, and is refused if that was changed", async () => {
-    const { artifact_id } = await to.get(`/v1/templates/${templateId}`);
-    const artifact = await to.get(`/v1/artifacts/${String(artifact_id)}`);
-    expect(artifact).toMatchObject({
-      provenance_status: "foreign",
-      provenance: { node_id: "from", key },
-    });
-    const packages = await to.request("GET", `/v1/artifacts/${String(artifact_id)}/packages`);
-    expect(packages).toMatchObject({ status: 404, body: { code: "packages_unknown" } });
-    const forger = await openSigner({ dataDir: dir, nodeId: "forger", hostMark: "here" });
-    const forged = await signedAgain(await readFile(bundle), forger, (manifest) =>
-      manifest.replace(/("image_ref": ")[^"]*/, "$1docker.io/library/debian:12"),
-    );
-    const refused = await upload(to, forged, `?trust=${forger.key}&new_id=true`);
-    expect(refused).toMatchObject({ status: 403, body: { code: "provenance_invalid" } });
-    expect(await to.names("work/artifacts")).toEqual([]);
-  });
-
-  it("changes nothing if the template exists, and gets a new id on request", async () => {
-    const again = await upload(to, await readFile(bundle), `?trust=${key}`);
-    expect(again).toMatchObject({ status: 200, body: { outcome: "present", job_id: "" } });
-    const bytes = await readFile(bundle);
-    const second = await upload(to, bytes, `?trust=${key}&new_id=true&display_name=second`);
-    expect(second).toMatchObject({ status: 202, body: { outcome: "accepted" } });
-    const job = await to.ended(String(second.body["job_id"]));
-    expect(job).toMatchObject({ status: "READY", operation: "IMPORT" });
-    expect(job.template_id).not.toBe(templateId);
-    const request = await to.get(`/v1/templates/${job.template_id}/request`);
-    expect(JSON.stringify(request)).not.toContain(templateId);
-    expect(await to.get("/v1/templates/second")).toMatchObject({ template_id: job.template_id });
-    // An imported template can be exported again, signed by this node.
-    const own = join(dir, "own.bundle");
-    expect((await to.cli(["tpl", "export", "second", "-o", own])).code).toBe(0);
-    const back = await upload(to, await readFile(own));
-    expect(back).toMatchObject({ status: 200, body: { outcome: "present" } });
+  it("is imported with its bytes and provenance, and only once", async () => {
+    const target = await TestDaemon.make("rootfs", ["--node-id", "to"]);
+    onTestFinished(() => target.remove());
+    await target.start();
+    await importBundle(target);
+    await checkProvenance(target);
+    await importAgain(target);
   });
 
   it("is refused if another template has its id", async () => {

@@ -56,10 +56,15 @@ test("a command on a terminal says what it waits for", async () => {
   await waitFor("the notice", async () => output.includes("\n"));
   daemon.signal("SIGCONT");
   await running;
+  await daemon.cli(["rm", "-f", "other"]);
   expect(output).toContain("waiting for the sandbox to start");
 });
 
 test("daemon stop --pause leaves no process, and the next daemon continues the sandboxes", async () => {
+  await daemon.cli(["sandbox", "run", "web", "--name", "kept"]);
+  onTestFinished(async () => {
+    await daemon.cli(["rm", "-f", "kept"]);
+  });
   expect((await daemon.cli(["daemon", "status"])).stdout).toMatch(
     /^status: running\n[^]*running_sandboxes: 1/,
   );
@@ -75,5 +80,5 @@ test("daemon stop --pause leaves no process, and the next daemon continues the s
     async () => (await processesBelow(daemon.dataDir)).length === 0,
   );
   await daemon.start();
-  await waitFor("the sandbox", async () => (await daemon.cli(["exec", "other", "ls"])).code === 0);
+  await waitFor("the sandbox", async () => (await daemon.cli(["exec", "kept", "ls"])).code === 0);
 });

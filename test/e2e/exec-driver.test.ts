@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { TestDaemon, processesBelow, waitFor, type Row } from "../support/daemon.ts";
@@ -54,6 +54,15 @@ async function snapshot(sandboxId: string): Promise<string> {
   const response = await daemon.request("POST", `/v1/sandboxes/${sandboxId}/snapshots`, {});
   expect(response).toMatchObject({ status: 201, body: { status: "READY" } });
   return String(response.body["snapshot_id"]);
+}
+
+async function createTemplate(): Promise<string> {
+  const { job_id } = await daemon.submit({
+    source_image_ref: `oci:${join(dir, "image")}:demo`,
+    writable_layer_size: "64Mi",
+    exposed_ports: [8080],
+  });
+  return (await daemon.ended(job_id)).template_id;
 }
 
 describe("a daemon with an exec driver", () => {
@@ -133,6 +142,15 @@ describe("a daemon with an exec driver", () => {
     await daemon.request("DELETE", "/v1/sandboxes/sb-refused");
   });
 
+  it("deletes a template with its files", async () => {
+    const id = await createTemplate();
+    const hasFiles = async () => (await daemon.names("templates")).join().includes(id);
+    expect(await hasFiles()).toBe(true);
+    expect((await daemon.request("DELETE", `/v1/templates/${id}`)).status).toBe(200);
+    await expect.poll(hasFiles).toBe(false);
+    await expect.poll(() => processesBelow(daemon.dataDir)).toEqual([]);
+  });
+
   it("finds its sandboxes again after a kill, including one during a rollback", async () => {
     const kept = await start(templateId, "sb-kept");
     await note(kept, "mine");
@@ -162,27 +180,14 @@ describe("a daemon with an exec driver", () => {
     await daemon.request("DELETE", "/v1/sandboxes/sb-kept");
     await daemon.request("DELETE", `/v1/snapshots/${id}`);
   });
-
-  it("deletes the template with its files", async () => {
-    expect((await daemon.request("DELETE", `/v1/templates/${templateId}`)).status).toBe(200);
-    await waitFor(
-      "its files to go",
-      async () =>
-        (await daemon.names("templates")).length === 0 &&
-        (await processesBelow(daemon.dataDir)).length === 0,
-    );
-  });
 });
 
-// This comes last, because requests need a token from here on.
 it("a project's suspension stops the instance's process, also across a crash", async () => {
-  const { job_id, template_id } = await daemon.submit({
-    source_image_ref: `oci:${join(dir, "image")}:demo`,
-    writable_layer_size: "64Mi",
-    exposed_ports: [8080],
-  });
-  await daemon.ended(job_id);
+  const template_id = await createTemplate();
   const operator = await Customer.operator(daemon);
+  onTestFinished(async () => {
+    await daemon.cli(["token", "reset"]);
+  });
   await operator.json("PUT", `/v1/templates/${template_id}/sharing`, { shared: true });
   await operator.json("POST", "/v1/projects", { name: "unpaid" });
   const unpaid = await operator.issue({ project: "unpaid", role: "write" });

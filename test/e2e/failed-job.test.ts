@@ -33,8 +33,9 @@ afterAll(() => daemon.remove());
 describe("a job that must fail", () => {
   it("ends with job_cancelled when cancelled during the pull, and leaves nothing", async () => {
     slow.bytesPerSecond = 50_000;
+    const before = slow.blobRequests;
     const { job_id } = await daemon.submit(request(demo()));
-    await waitFor("bytes to come", () => slow.blobRequests > 1);
+    await waitFor("bytes to come", () => slow.blobRequests > before + 1);
     const { status } = await daemon.request("POST", `/v1/jobs/${job_id}/cancel`);
     expect(status).toBe(202);
     const job = await daemon.ended(job_id);

@@ -76,7 +76,8 @@ const request = (source_image_ref: string): Row => ({
 const send = (reference: string) =>
   daemon.request("POST", "/v1/templates/from-image", request(reference));
 
-it("refuses at once what needs no request to the registry", async () => {
+/** The daemon refuses at once what needs no request to the registry. */
+async function sendForbiddenImages(): Promise<void> {
   for (const reference of ["docker.io/library/debian:12", `${registry.host}/other/app:1`]) {
     const { status, body } = await send(reference);
     expect([status, body["code"], body["rule"]]).toEqual([
@@ -87,9 +88,10 @@ it("refuses at once what needs no request to the registry", async () => {
   }
   expect((await send(`oci:${dir}/layout:demo`)).body["code"]).toBe("image_not_allowed");
   expect(await daemon.items("/v1/jobs")).toEqual([]);
-});
+}
 
-it("makes a template once the image is signed, and keeps it when the policy is tightened", async () => {
+/** The daemon makes a template once the image is signed, and keeps it when the policy is tightened. */
+async function convertSignedImage(): Promise<void> {
   const unsigned = await daemon.submit(request(`${image}:1`));
   const failed = await daemon.ended(unsigned.job_id);
   expect(failed).toMatchObject({ status: "FAILED", error_code: "image_unsigned" });
@@ -120,9 +122,10 @@ it("makes a template once the image is signed, and keeps it when the policy is t
   });
   const named = await daemon.submit(request(`${image}@${digest}`));
   expect(await daemon.ended(named.job_id)).toMatchObject({ status: "READY" });
-});
+}
 
-it("shows where an artifact comes from, and what is in it", async () => {
+/** The daemon shows where an artifact comes from, and what is in it. */
+async function readProvenance(): Promise<void> {
   const [artifact] = await daemon.items("/v1/artifacts");
   const id = String(artifact?.["artifact_id"]);
   expect(await daemon.get(`/v1/artifacts/${id}`)).toMatchObject({
@@ -141,12 +144,19 @@ it("shows where an artifact comes from, and what is in it", async () => {
   expect(document).toMatchObject({ spdxVersion: "SPDX-2.3" });
   const page = await daemon.fetch(daemon.url, `/ui/artifacts/${id}`);
   expect(await page.text()).toContain("signed by 12D3KooW");
+}
+
+it("only a signed image of the allowed registry becomes a template, with its provenance", async () => {
+  await sendForbiddenImages();
+  await convertSignedImage();
+  await readProvenance();
 });
 
 it("an unusable policy stops `image build` and `config check`, and is never left out", async () => {
   const main = await buildExecutable();
-  await writeFile(config, 'image_keys = ["*=/nowhere/cosign.pub"]\n');
-  const check = await runCli(main, ["config", "check", "--config", config]);
+  const unusable = join(dir, "unusable.toml");
+  await writeFile(unusable, 'image_keys = ["*=/nowhere/cosign.pub"]\n');
+  const check = await runCli(main, ["config", "check", "--config", unusable]);
   expect([check.code, check.stderr]).toEqual([78, expect.stringContaining("/nowhere/cosign.pub")]);
   process.env["TEMPLATECENTER_IMAGE_REGISTRIES"] = "Not/A Pattern";
   try {

@@ -1,5 +1,5 @@
 /** A project's network rules and rate ceilings, with real guests on one node. */
-import { expect, it } from "vitest";
+import { afterEach, expect, it } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import {
   FREE,
@@ -18,6 +18,7 @@ import {
 } from "./setup/restricted-project.ts";
 
 useRestrictedProject();
+afterEach(() => setPolicy(undefined));
 
 it("binds a running sandbox, which cannot widen the policy, until it is lifted", async () => {
   const limits = { disk_bytes_per_s: 2 ** 30, disk_iops: 1_000 };

@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { TestDaemon, type Row, waitFor } from "../support/daemon.ts";
 import { startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
 import { startLayoutRegistry, type LayoutRegistry } from "../support/layout-registry.ts";
@@ -62,6 +62,11 @@ const pull = (reference: unknown, caller = acme, more: Row = {}) =>
   caller.job("/v1/templates/from-image", { ...image, source_image_ref: reference, ...more });
 const byName = (host: string): string => host.replace("127.0.0.1", "localhost");
 
+beforeEach(async () => {
+  await allow({ private_addresses: [], image_paths: [], registry_logins: [] });
+  logins.length = denied.seen.length = receiver.requests.length = 0;
+});
+
 it("reads images only below the folders that the operator allows", async () => {
   const secret = join(dir, "allowed-not");
   await mkdir(secret);
@@ -84,12 +89,13 @@ it("reads images only below the folders that the operator allows", async () => {
 it("pulls from a loopback address only if it is allowed, also by name or redirect", async () => {
   await allow({ private_addresses: [front.host] });
   const references = [registry.host, byName(registry.host), `${front.host}/moved`];
+  const before = registry.blobRequests;
   for (const start of references) {
     const job = await pull(`http://${start}/app:demo`);
     expect(job, start).toMatchObject({ error_code: "address_not_allowed" });
     expect(job["error_message"]).toContain("--allow-address");
   }
-  expect(registry.blobRequests).toBe(0);
+  expect(registry.blobRequests).toBe(before);
 
   await allow({ private_addresses: ["127.0.0.0/8", "::1"] });
   for (const start of references) {
@@ -187,6 +193,8 @@ it("gives each owner its own name and artifact for one image", async () => {
 });
 
 it("deletes a project only when it owns nothing, and never gives its name out again", async () => {
+  await allow({ image_paths: [dir] });
+  await pull(image["source_image_ref"]);
   const refusal = await daemon.cli(["project", "delete", "acme"]);
   expect(refusal.stderr).toContain("still has active tokens, templates");
   await operator.json("POST", "/v1/projects", { name: "empty" });

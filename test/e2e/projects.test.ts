@@ -23,8 +23,9 @@ const SECRET = `${MARK}-password`;
 let daemon: TestDaemon;
 let receiver: Receiver;
 let operator: Customer, owner: Customer, other: Customer;
-let otherEvents: Awaited<ReturnType<Customer["watch"]>>;
-let ownerEvents: typeof otherEvents;
+let ownerEvents: Awaited<ReturnType<Customer["watch"]>>;
+/** The events that `other` has got by stream and by webhook while the owner made its objects. */
+let heardByOther: string;
 /** The texts by which a request may name each of the owner's objects, the id first. */
 let names: Record<Placeholder, readonly string[]>;
 let ids: Record<Placeholder | "deleted", string>;
@@ -98,8 +99,19 @@ beforeAll(async () => {
   owner = await operator.issue({ role: "write", project: PROJECT, name: `${MARK}-token` });
   other = await operator.issue({ role: "write", project: "other" });
   await other.json("POST", "/v1/webhooks", { name: "all", url: `${receiver.url}/other` });
-  [otherEvents, ownerEvents] = [await other.watch(), await owner.watch()];
+  const otherEvents = await other.watch();
+  ownerEvents = await owner.watch();
   await createObjects();
+
+  // This failed build comes later than the owner's objects.
+  await other.job("/v1/templates/from-image", {
+    source_image_ref: "oci:/none",
+    writable_layer_size: "64Mi",
+  });
+  await waitFor("an own event", () => otherEvents.text().includes('"project":"other"'));
+  const hooks = () => receiver.requests.filter(({ path }) => path === "/other");
+  await waitFor("an own delivery", () => hooks().length > 0);
+  heardByOther = otherEvents.text() + JSON.stringify(hooks());
 });
 
 afterAll(async () => {
@@ -240,7 +252,8 @@ describe("a token of another project", () => {
     if (port === 8080) expect((await at(owner, `${MARK}-box`)).status).toBe(200);
   });
 
-  it("has changed nothing of the owner's", async () => {
+  // None of these requests has changed anything of the owner's.
+  afterAll(async () => {
     expect(await owner.shell(`${MARK}-box`, "echo $KEY")).toBe(`${SECRET}\n`);
     expect(await owner.items("/v1/sandboxes")).toMatchObject([{ status: "RUNNING" }]);
     expect(await owner.items("/v1/snapshots")).toMatchObject([{ protected: false }]);
@@ -261,15 +274,18 @@ describe("a token of another project", () => {
       expect(ownerEvents.text()).toContain(`"subject":"${id}"`);
     }
     expect(ownerEvents.text()).toMatch(new RegExp(`"sandbox_id":"${ids.deleted}","deleted":true`));
-    // Its own failed builds came later than the owner's objects.
-    await waitFor("an own event", () => otherEvents.text().includes('"project":"other"'));
-    const hooks = () => receiver.requests.filter(({ path }) => path === "/other");
-    await waitFor("an own delivery", () => hooks().length > 0);
-    expect(findLeaks(otherEvents.text() + JSON.stringify(hooks()))).toEqual([]);
+    expect(findLeaks(heardByOther)).toEqual([]);
   });
 });
 
 describe("a project", () => {
+  // This project uses the owner's names, which would count as leaks in the responses to `other`.
+  let neighbour: Customer;
+  beforeAll(async () => {
+    await operator.json("POST", "/v1/projects", { name: "neighbour" });
+    neighbour = await operator.issue({ role: "write", project: "neighbour" });
+  });
+
   it("sees its objects on the page, and no links to the cluster", async () => {
     const pages = {
       "/ui/sandboxes": `${MARK}-box`,
@@ -356,18 +372,20 @@ describe("a project", () => {
     const running = async (caller: Customer) =>
       ((await caller.json("GET", "/v1/history"))["points"] as Row[]).at(-1)?.["sandboxes"];
     await expect.poll(() => running(owner)).toBe(1);
-    await expect.poll(() => running(other)).toBe((await other.items("/v1/sandboxes")).length);
+    await expect
+      .poll(() => running(neighbour))
+      .toBe((await neighbour.items("/v1/sandboxes")).length);
     for (const path of ["/v1/history", "/ui/graphs"]) {
-      expect((await other.send("GET", `${path}?project=${PROJECT}`)).status).toBe(404);
+      expect((await neighbour.send("GET", `${path}?project=${PROJECT}`)).status).toBe(404);
     }
   });
 
   it("has its own names, and keeps its sandboxes when its token is replaced", async () => {
-    const first = await operator.issue({ role: "use", project: "other", name: "first" });
+    const first = await operator.issue({ role: "use", project: "neighbour", name: "first" });
     const name = `${MARK}-box`;
     await first.json("POST", "/v1/sandboxes", { template_id: "web", name, env: { KEY: "mine" } });
     await operator.json("DELETE", "/v1/tokens/first");
-    const second = await operator.issue({ role: "use", project: "other" });
+    const second = await operator.issue({ role: "use", project: "neighbour" });
     expect(await second.shell(name, "echo $KEY")).toBe("mine\n");
     expect(await operator.shell(`${PROJECT}/${name}`, "echo $KEY")).toBe(`${SECRET}\n`);
     expect(await operator.code("GET", `/v1/sandboxes/${name}`)).toBe("sandbox_not_found");
@@ -378,37 +396,37 @@ describe("a project", () => {
     await owner.json("POST", `/v1/volumes/${ids.volume}/snapshots`, { name: "first" });
     for (const name of names.volume) {
       const copy = { name: "copy", from: `${name}:first` };
-      expect(await other.code("POST", "/v1/volumes", copy)).toBe("volume_not_found");
+      expect(await neighbour.code("POST", "/v1/volumes", copy)).toBe("volume_not_found");
     }
-    await other.json("POST", "/v1/volumes", { name: ids.volume });
-    await other.json("DELETE", `/v1/volumes/${ids.volume}`);
-    await other.json("PUT", `/v1/tags/${MARK}-app`, { template_id: "web" });
-    await other.json("DELETE", `/v1/tags/${MARK}-app`);
+    await neighbour.json("POST", "/v1/volumes", { name: ids.volume });
+    await neighbour.json("DELETE", `/v1/volumes/${ids.volume}`);
+    await neighbour.json("PUT", `/v1/tags/${MARK}-app`, { template_id: "web" });
+    await neighbour.json("DELETE", `/v1/tags/${MARK}-app`);
     expect(await owner.code("GET", `/v1/volumes/${ids.volume}`)).toBe(200);
     const { template_id } = await owner.json("GET", `/v1/templates/${MARK}-app`);
     expect(template_id).toBe(ids.template);
   });
 
   it("runs but cannot change what is shared, until that is taken back", async () => {
-    expect(await other.code("DELETE", "/v1/templates/web")).toBe("forbidden");
+    expect(await neighbour.code("DELETE", "/v1/templates/web")).toBe("forbidden");
     const shared = `${PROJECT}/${MARK}-app`;
     const path = `/v1/templates/${encodeURIComponent(shared)}`;
     expect((await daemon.cli(["tpl", "share", shared])).stdout).toContain("shared: yes");
-    expect(await other.json("GET", path)).toMatchObject({
+    expect(await neighbour.json("GET", path)).toMatchObject({
       display_name: shared,
       origin_sandbox_id: "",
       parent_id: "",
     });
-    const { sandbox_id } = await other.json("POST", "/v1/sandboxes", { template_id: shared });
-    expect(await other.code("PUT", `${path}/sharing`, { shared: false })).toBe("forbidden");
+    const { sandbox_id } = await neighbour.json("POST", "/v1/sandboxes", { template_id: shared });
+    expect(await neighbour.code("PUT", `${path}/sharing`, { shared: false })).toBe("forbidden");
     const inUse = await owner.send("DELETE", path);
     expect(inUse.text).toContain("outside of the project");
     expect(inUse.text + (await owner.send("GET", `${path}/why`)).text).not.toContain(sandbox_id);
 
     await owner.json("PUT", `${path}/sharing`, { shared: false });
-    expect(await other.code("GET", path)).toBe("template_not_found");
-    expect(await other.shell(String(sandbox_id), "echo still")).toBe("still\n");
-    await other.json("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
+    expect(await neighbour.code("GET", path)).toBe("template_not_found");
+    expect(await neighbour.shell(String(sandbox_id), "echo still")).toBe("still\n");
+    await neighbour.json("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
     const snapshot = `/v1/templates/${ids.snapshot}/sharing`;
     expect(await owner.code("PUT", snapshot, { shared: true })).toBe("invalid_request");
   });

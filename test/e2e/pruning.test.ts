@@ -44,7 +44,8 @@ const remove = async (name: string) =>
   expect(await daemon.request("DELETE", `/v1/templates/${name}`)).toMatchObject({ status: 200 });
 const pruneNow = async () => Number(JSON.parse(await cli(daemon, "gc --now --json")).freed_bytes);
 
-it("gc --now frees what it reports, and keeps used and undeleted artifacts", async () => {
+/** `gc --now` frees what it reports, and keeps used and undeleted artifacts. */
+async function pruneArtifacts(): Promise<void> {
   const [used, undeleted] = await Promise.all(["used", "undeleted", "old"].map(createTemplate));
   await Promise.all(["undeleted", "old"].map(remove));
   await daemon.request("POST", `/v1/artifacts/${undeleted}/undelete`);
@@ -52,9 +53,10 @@ it("gc --now frees what it reports, and keeps used and undeleted artifacts", asy
   await expectFreed([disk], 8, pruneNow);
   const left = (await daemon.items("/v1/artifacts")).map(({ artifact_id }) => artifact_id);
   expect(left).toEqual([used, undeleted].sort());
-});
+}
 
-it("gc --now removes abandoned downloads, except a file that can be continued", async () => {
+/** `gc --now` removes abandoned downloads, except a file that can be continued. */
+async function pruneDownloads(): Promise<void> {
   const downloads = [[], ["rootfs.ext4"], ["rootfs.ext4", "have.bin"]];
   for (const [index, files] of downloads.entries()) {
     const dir = join(daemon.dataDir, "artifacts/partial", String(index).repeat(64));
@@ -63,9 +65,10 @@ it("gc --now removes abandoned downloads, except a file that can be continued", 
   }
   await pruneNow();
   expect(await daemon.names("artifacts/partial")).toEqual(["2".repeat(64)]);
-});
+}
 
-it("a template is deleted while the catalog is read-only for lack of space", async () => {
+/** A template is deleted while the catalog is read-only for lack of space. */
+async function deleteWhileReadOnly(): Promise<void> {
   await fillUntilReadOnly(daemon, disk);
   // A collection that frees nothing must not leave the spare space to the other program.
   await cli(daemon, "gc");
@@ -73,9 +76,10 @@ it("a template is deleted while the catalog is read-only for lack of space", asy
   await remove("used");
   await pruneNow();
   expect(readFreeMib(disk)).toBeGreaterThan(7.5);
-});
+}
 
-it("a daemon starts on a full disk", async () => {
+/** A daemon starts on a full disk. */
+async function startOnFullDisk(): Promise<void> {
   await daemon.stop();
   await disk.free();
   await daemon.start();
@@ -83,9 +87,10 @@ it("a daemon starts on a full disk", async () => {
   await disk.fill();
   await daemon.start();
   expect(await daemon.items("/v1/templates")).toEqual([]);
-});
+}
 
-it("only the role admin ends the grace period of an earlier deletion", async () => {
+/** Only the role admin ends the grace period of an earlier deletion. */
+async function pruneAsWriter(): Promise<void> {
   await daemon.stop();
   await disk.free();
   await daemon.start();
@@ -96,4 +101,12 @@ it("only the role admin ends the grace period of an earlier deletion", async () 
   expect(await cli(daemon, "artifact list --json")).toContain(id);
   await pruneNow();
   expect(await cli(daemon, "artifact list --json")).not.toContain(id);
+}
+
+it("pruning gives space back, also on a full disk, and respects grace periods", async () => {
+  await pruneArtifacts();
+  await pruneDownloads();
+  await deleteWhileReadOnly();
+  await startOnFullDisk();
+  await pruneAsWriter();
 });

@@ -2,6 +2,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { operate } from "../support/customers.ts";
 import { TestDaemon, type Row } from "../support/daemon.ts";
@@ -59,6 +60,9 @@ async function ensureImage(caller: Customer, image: string, more: Row = {}): Pro
 }
 
 it("keeps every new template private, also one that is made from a shared template", async () => {
+  const listNew = async (list: string, before: readonly Row[]) =>
+    (await acme.items(list)).filter((row) => !before.some((one) => isDeepStrictEqual(one, row)));
+  const [templates, tags] = [await acme.items("/v1/templates"), await acme.items("/v1/tags")];
   const base = await create("base");
   await operate(daemon, "tpl share base");
   const events = await acme.watch();
@@ -77,8 +81,8 @@ it("keeps every new template private, also one that is made from a shared templa
     const build = { stages: [{ template: id, steps: [] }] };
     expect(await acme.code("POST", "/v1/templates/build", build), id).toBe("template_not_found");
   }
-  expect(await acme.items("/v1/templates")).toMatchObject([{ template_id: base }]);
-  expect(await acme.items("/v1/tags")).toMatchObject([{ name: "base" }]);
+  expect(await listNew("/v1/templates", templates)).toMatchObject([{ template_id: base }]);
+  expect(await listNew("/v1/tags", tags)).toMatchObject([{ name: "base" }]);
   await operator.json("PUT", `/v1/templates/${base}/labels`, { labels: { last: "event" } });
   await expect.poll(() => events.text()).toContain('"last":"event"');
   expect(ids.filter((id) => events.text().includes(id))).toEqual([]);

@@ -14,7 +14,8 @@ beforeAll(async () => {
 });
 afterAll(() => node.remove());
 
-it("unknown files are listed by the dry run, then removed", async () => {
+/** Unknown files are listed by the dry run, then removed. */
+async function sweepOrphans(): Promise<void> {
   const stray = join(daemon.dataDir, "artifacts/partial", "0".repeat(64));
   await mkdir(stray, { recursive: true });
   await writeFile(join(stray, "rootfs.ext4"), Buffer.alloc(MIB, 1));
@@ -38,9 +39,10 @@ it("unknown files are listed by the dry run, then removed", async () => {
   expect(await daemon.names("templates")).toEqual([]);
   const metrics = await node.metrics();
   expect(metrics).toContain('templatecenter_orphans_swept_total{folder="templates"} 1');
-});
+}
 
-it("unreferenced artifacts make space for a build; a build without space is refused", async () => {
+/** Unreferenced artifacts make space for a build; a build without space is refused. */
+async function evictForBuild(): Promise<void> {
   const first = await node.make("first");
   expect(first).toMatchObject({ status: "READY" });
   expect(await node.storage()).toMatchObject({ mode: "healthy", writable: true });
@@ -67,4 +69,9 @@ it("unreferenced artifacts make space for a build; a build without space is refu
   expect(await daemon.names("artifacts/sha256")).toEqual(there);
   expect(await daemon.names("work/artifacts")).toEqual([]);
   await rm(node.filler);
+}
+
+it("unknown files and unreferenced artifacts give way before a build is refused", async () => {
+  await sweepOrphans();
+  await evictForBuild();
 });

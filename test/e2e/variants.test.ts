@@ -84,7 +84,8 @@ afterAll(async () => {
   rmSync(dir, { recursive: true });
 });
 
-test("an image or a platform that no node runs is refused with the reason", async () => {
+/** An image or a platform that no node runs is refused with the reason. */
+async function requestAbsentPlatform(): Promise<void> {
   const job = await create("none", images.arm64);
   expect(job.error_message).toContain("no variant for linux/amd64; it has linux/arm64");
   await succeed(x86, "tpl", "delete", job.template_id);
@@ -93,9 +94,10 @@ test("an image or a platform that no node runs is refused with the reason", asyn
   expect((await x86.cli(["pull", "--platform", "s390x", images.both])).stderr).toContain(
     "linux/amd64 or linux/arm64",
   );
-});
+}
 
-test("a node of a new architecture gets its variant from the first index, with the template's settings", async () => {
+/** A node of a new architecture gets its variant from the first index, with the template's settings. */
+async function addArmNode(): Promise<void> {
   const container_overrides = { args: ["-h", "/tmp"], resources: { mem: "256Mi" } };
   await create("web", await push("both"), { container_overrides, exposed_ports: [8080] });
   await push("amd64");
@@ -123,9 +125,10 @@ test("a node of a new architecture gets its variant from the first index, with t
     "single",
     "web",
   ]);
-});
+}
 
-test("an image of one architecture goes only to the nodes that run it", async () => {
+/** An image of one architecture goes only to the nodes that run it. */
+async function placeSingleArchitecture(): Promise<void> {
   expect((await awaitVariant(arm, "single", "MISSING")).error).toContain("it has linux/amd64");
   expect(await start("single", {}, arm)).toMatchObject({ node_id: "x86" });
   expect((await start("single", { node: "arm" }))["detail"]).toContain(
@@ -140,9 +143,10 @@ test("an image of one architecture goes only to the nodes that run it", async ()
     desired_nodes: ["arm"],
   });
   expect((await x86.cli(["doctor"])).stdout).not.toMatch(/missing|stale/i);
-});
+}
 
-test("a name moves for both architectures at once, and returns for both", async () => {
+/** A name moves for both architectures at once, and returns for both. */
+async function moveName(): Promise<void> {
   const first = await readTemplate(x86, "web");
   const { template_id } = await create("web", images.both);
   expect(await start("web", { platform: "linux/aarch64" })).toMatchObject({
@@ -157,9 +161,10 @@ test("a name moves for both architectures at once, and returns for both", async 
   expect(await x86.items(`/v1/sandboxes?cluster=true&template=${first.template_id}`)).toMatchObject(
     [{ name: "user" }],
   );
-});
+}
 
-test("a redo reaches the variant, and a platform excludes variants", async () => {
+/** A redo reaches the variant, and a platform excludes variants. */
+async function redoVariant(): Promise<void> {
   const { template_id } = await awaitVariant(x86, "web");
   const { body } = await x86.request("POST", "/v1/templates/web/redo", {
     distribution_scope: ["arm"],
@@ -167,9 +172,10 @@ test("a redo reaches the variant, and a platform excludes variants", async () =>
   expect(await x86.ended(String(body["job_id"]))).toMatchObject({ status: "READY", template_id });
   await create("fixed", images.both, { platform: "linux/amd64" });
   expect(await readTemplate(x86, "fixed")).not.toHaveProperty("variants");
-});
+}
 
-test("bundles and backups keep the architectures, and a deletion takes the variant along", async () => {
+/** Bundles and backups keep the architectures, and a deletion takes the variant along. */
+async function exportAndRestore(): Promise<void> {
   const [bundle, backup] = [join(dir, "bundle"), join(dir, "backup")];
   const { template_id: id = "" } = await awaitVariant(x86, "web");
   const { artifact_id } = await readTemplate(x86, id);
@@ -194,10 +200,10 @@ test("bundles and backups keep the architectures, and a deletion takes the varia
     artifact_id,
     desired_nodes: ["arm"],
   });
-});
+}
 
-// The last test, because the API needs a token from now on.
-test("a project reaches a variant only while its template is shared", async () => {
+/** A project reaches a variant only while its template is shared. */
+async function shareWithProject(): Promise<void> {
   const { template_id } = await awaitVariant(x86, "web");
   await x86.request("POST", "/v1/projects", { name: "acme" });
   const { body } = await x86.request("POST", "/v1/tokens", { project: "acme", role: "write" });
@@ -209,4 +215,14 @@ test("a project reaches a variant only while its template is shared", async () =
   expect(await read()).toBe(200);
   await succeed(x86, "tpl", "unshare", "web");
   expect(await read()).toBe(404);
+}
+
+test("a template gets a variant for a new node's architecture, and both stay together", async () => {
+  await requestAbsentPlatform();
+  await addArmNode();
+  await placeSingleArchitecture();
+  await moveName();
+  await redoVariant();
+  await exportAndRestore();
+  await shareWithProject();
 });

@@ -1,7 +1,7 @@
 /** Webhooks of one real daemon, as an operator and a receiver see them. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished } from "vitest";
 import { createSecret, verify } from "../support/webhook-receiver.ts";
 import {
   all,
@@ -67,14 +67,15 @@ describe("a webhook", () => {
   });
 
   it("keeps refused events through a kill, while other subjects and webhooks go on", async () => {
+    const held = await build();
     const picky = await another("picky");
     picky.respond = ({ subject }, response) => {
       response.setHeader("retry-after", "3000");
-      return ["sb-held", base].includes(subject) ? 503 : 200;
+      return ["sb-held", held].includes(subject) ? 503 : 200;
     };
     await run("sb-held");
     await must("DELETE", "/v1/sandboxes/sb-held");
-    await must("PUT", `/v1/templates/${base}/labels`, { labels: { held: "yes" } });
+    await must("PUT", `/v1/templates/${held}/labels`, { labels: { held: "yes" } });
     await run("sb-free");
     await picky.until("sb-free", "sandbox.started");
     await all.until("sb-held", "sandbox.deleted");
@@ -95,7 +96,7 @@ describe("a webhook", () => {
       "sandbox.started",
       "sandbox.deleted",
     ]);
-    await picky.until(base, "template.updated");
+    await picky.until(held, "template.updated");
     const bodies = (status: number) =>
       picky.requests.filter((one) => one.status === status).map(({ body }) => body);
     expect(bodies(503)).toHaveLength(2);
@@ -146,6 +147,9 @@ describe("a webhook", () => {
 
   it("is for admins only", async () => {
     const { token } = await must("POST", "/v1/tokens", { role: "write" });
+    onTestFinished(async () => {
+      await daemon.cli(["token", "reset"]);
+    });
     const headers = { authorization: `Bearer ${String(token)}` };
     const listed = await daemon.fetch(daemon.url, "/v1/webhooks", { headers });
     const tested = await daemon.fetch(daemon.url, "/v1/webhooks/all/test", {

@@ -8,7 +8,8 @@ import { startByForm, useCustomerSite } from "./customer-site.ts";
 
 const { signIn } = useCustomerSite();
 
-test("a customer has an overview, starts a sandbox, and finds it by a search", async () => {
+/** A customer has an overview, starts a sandbox, and finds it by a search. */
+async function startAndSearch(): Promise<void> {
   const page = await signIn("write");
   expect(await page.locator("header").innerText()).toContain("acme");
   expect(await violations(page)).toEqual([]);
@@ -27,9 +28,10 @@ test("a customer has an overview, starts a sandbox, and finds it by a search", a
     await page.goto(`/ui/sandboxes?text=${text}`);
     expect(await page.locator("tbody tr").count(), text).toBe(count);
   }
-});
+}
 
-test("usage has a period, and its CSV has that period's rows", async () => {
+/** Usage has a period, and its CSV has that period's rows. */
+async function downloadUsage(): Promise<void> {
   const page = await signIn("read");
   await followLink(page, "Usage");
   const download = async () => {
@@ -43,4 +45,9 @@ test("usage has a period, and its CSV has that period's rows", async () => {
   await page.locator("#from").fill("2020-01-01");
   await page.locator("#to").fill("2020-01-31");
   expect((await download()).trim().split("\n")).toHaveLength(1);
+}
+
+test("a customer's sandbox appears in the search and in the usage", async () => {
+  await startAndSearch();
+  await downloadUsage();
 });

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import type { Page } from "playwright-core";
-import { beforeAll, expect, test } from "vitest";
+import { afterEach, beforeAll, beforeEach, expect, onTestFinished, test } from "vitest";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { fillForm, followLink, pressButton } from "../support/page-forms.ts";
 import { useOperatorSite } from "./operator-site.ts";
@@ -15,9 +15,13 @@ let page: Page;
 beforeAll(() => {
   ({ daemon, page } = site);
 });
+beforeEach(async () => {
+  await page.setViewportSize({ width: 1280, height: 900 });
+  await page.goto(`${daemon.url}/ui/`);
+});
+afterEach(() => expect(site.problems.splice(0)).toEqual([]));
 
 test("the overview lists the failure that nobody has fixed, and folds the other away", async () => {
-  await page.goto(`${daemon.url}/ui/`);
   expect(await text("#attention > ul")).toContain("broken");
   expect(await text("#attention > ul")).not.toContain("web");
   const settled = page.locator("#settled");
@@ -63,7 +67,6 @@ test("a failed job's bar stops where it failed, and a snapshot's job says what i
 });
 
 test("the overview shows what the node uses, and draws its history", async () => {
-  await page.goto(`${daemon.url}/ui/`);
   expect(await text('[aria-label="Use of the nodes"] tbody')).toMatch(
     /1 running\s+[\d.]+ .iB used · [\d.]+ .iB free/,
   );
@@ -150,17 +153,16 @@ test.each(["", "templates", "jobs", "snapshots", "nodes"])(
 );
 
 test("the overview follows new sandboxes, and the list counts those of its later pages", async () => {
-  await page.setViewportSize({ width: 1280, height: 900 });
-  await page.goto(`${daemon.url}/ui/`);
   await page.locator('#live[data-state="live"]').waitFor();
   await daemon.cli(["sandbox", "run", "web", "--count", "60", "--name", "many"]);
+  onTestFinished(async () => {
+    for (const { sandbox_id, name } of await daemon.items("/v1/sandboxes"))
+      if (String(name).startsWith("many"))
+        await daemon.request("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
+  });
   await page.locator("#newest-sandboxes").getByText("Showing 6 of 61").waitFor();
   await followLink(page, "All sandboxes");
   await page.getByText("Showing 50 of 61").waitFor();
   await followLink(page, "Next page");
   await page.getByText("Showing the last 11").waitFor();
-});
-
-test("the browser has reported no problems", () => {
-  expect(site.problems).toEqual([]);
 });

@@ -13,6 +13,8 @@ let dir: string;
 let daemon: TestDaemon;
 let request: Row;
 let job: Row;
+/** The template's latest job, which a redo replaces. */
+let lastJobId: unknown;
 let template: string;
 /** The node's own id, and that of the artifact. */
 let node: string;
@@ -65,6 +67,7 @@ beforeAll(async () => {
   // The template always gets an id of its own.
   expect(template).toMatch(/^tpl-[0-9a-f]{24}$/);
   artifact = String(job["artifact_id"]);
+  lastJobId = job["job_id"];
 });
 
 afterAll(async () => {
@@ -109,7 +112,7 @@ describe("a template", () => {
     last_error: "",
     display_name: "web",
     created_at: TIME,
-    job_id: job["job_id"],
+    job_id: lastJobId,
     image_info: expect.stringMatching(/^oci:.*@sha256:[0-9a-f]{64}$/),
   });
   const detail = () => ({
@@ -165,7 +168,7 @@ describe("a template", () => {
       pull_completed_layers: 1,
       pull_speed_bps: expect.any(Number),
       artifact: stored(),
-      template: detail(),
+      template: { ...detail(), job_id: job["job_id"] },
     });
   });
 
@@ -268,6 +271,7 @@ describe("a template", () => {
     });
     const id = String((begun as Row)["job_id"]);
     expect(await ended(id)).toMatchObject({ status: "READY" });
+    lastJobId = id;
     const {
       requestID: _id,
       ret: _ret,
@@ -411,7 +415,8 @@ describe("a snapshot", () => {
   });
   afterAll(() => daemon.request("DELETE", "/v1/sandboxes/sb-1"));
 
-  it("is taken once for each request id", async () => {
+  /** The snapshot is taken once for each request id. */
+  async function take(): Promise<void> {
     const body = {
       request_id: "snap-it",
       sandbox_id: "sb-1",
@@ -438,9 +443,10 @@ describe("a snapshot", () => {
     }
     const nobody = { request_id: "other", sandbox_id: "sb-none" };
     expect((await send("POST /cube/snapshot", nobody)).code).toBe(130_404);
-  });
+  }
 
-  it("is listed by filters in any case, in pages, and shown", async () => {
+  /** The snapshot is listed by filters in any case, in pages, and shown. */
+  async function list(): Promise<void> {
     const filters = [
       "snapshot_id=ID",
       "sandbox_id=SB-1",
@@ -472,9 +478,10 @@ describe("a snapshot", () => {
     // Snapshots are templates, too: the last changed is the first of the list.
     const { data } = await right("GET /cube/template");
     expect((data as Row[]).map(({ template_id }) => template_id).slice(0, 1)).toEqual([snapshot]);
-  });
+  }
 
-  it("reports which nodes can run it, and how full they are", async () => {
+  /** The snapshot reports which nodes can run it, and how full they are. */
+  async function listNodes(): Promise<void> {
     const fits = await right(`GET /cube/snapshot/${snapshot}/compatible-nodes`);
     expect(fits).toMatchObject({
       snapshot_id: snapshot,
@@ -492,9 +499,10 @@ describe("a snapshot", () => {
         last_updated_at: expect.any(Number),
       },
     ]);
-  });
+  }
 
-  it("is what its sandbox returns to, by either address", async () => {
+  /** The snapshot is what its sandbox returns to, by either address. */
+  async function rollBack(): Promise<void> {
     const body = { snapshot_id: snapshot, instance_type: "cubebox" };
     const one = await right("POST /cube/sandbox/sb-1/rollback", { ...body, request_id: "back-1" });
     expect(one["operation"]).toEqual(operation("ROLLBACK", "back-1"));
@@ -515,23 +523,34 @@ describe("a snapshot", () => {
     // The rules are those for snapshots, whichever route is used to delete one.
     const asTemplate = await send("DELETE /cube/template", { template_id: snapshot });
     expect([asTemplate.code, asTemplate.message]).toEqual(refused);
-  });
+  }
 
-  it("is deleted once its sandbox is gone, and then not found", async () => {
+  /** The snapshot is deleted once its sandbox is gone, and then not found. */
+  async function remove(): Promise<void> {
     await daemon.request("DELETE", "/v1/sandboxes/sb-1");
     const gone = await right(`DELETE /cube/snapshot/${snapshot}?request_id=end-1`);
     expect(gone).toMatchObject({ requestID: "end-1", operation: operation("DELETE", "end-1") });
     const again = await send(`DELETE /cube/snapshot/${snapshot}`, { request_id: "end-1" });
     expect(again.code).toBe(130_404);
-  });
+  }
 
-  it("has each operation counted once, without repeated and refused requests", async () => {
+  /** The snapshot has each operation counted once, without repeated and refused requests. */
+  async function countOperations(): Promise<void> {
     const samples = await readSamples("templatecenter_snapshot_operations_total");
     expect(samples).toEqual({
       '{operation="CREATE",result="READY"}': 1,
       '{operation="ROLLBACK",result="READY"}': 2,
       '{operation="DELETE",result="READY"}': 1,
     });
+  }
+
+  it("is taken, listed, rolled back to and deleted", async () => {
+    await take();
+    await list();
+    await listNodes();
+    await rollBack();
+    await remove();
+    await countOperations();
   });
 });
 
@@ -576,6 +595,7 @@ it("a build that fails says why", async () => {
   const status = await right(`GET /cube/template/build/${String(job_id)}/status`);
   expect(status).toMatchObject({ template_id, status: "error", progress: 100 });
   expect(status["message"]).toContain("missing");
+  await right("DELETE /cube/template", { template_id });
 });
 
 it("nodes are shown with their versions and templates", async () => {
