@@ -327,7 +327,7 @@ describe("a project", () => {
     }
     // A form has a command only when its required inputs are filled in.
     const { csrf, headers } = await operator.openSession();
-    const copy = `/ui/preview/${[...paths].find((path) => /^volume-snapshots.*copy$/.test(path))}`;
+    const copy = `/ui/preview/${[...paths].find((path) => /shown\/copy$/.test(path))}`;
     const preview = await operator.send("POST", copy, `csrf_token=${csrf}&name=copy`, headers);
     commands.push(...listCommands(preview.text));
     expect(commands).toEqual(

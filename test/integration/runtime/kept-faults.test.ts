@@ -90,7 +90,7 @@ describe("a sandbox", () => {
     expect(await next.list()).toEqual([]);
     expect(await next.ended()).toEqual([blank, written].map((one) => ({ ...one, pid: undefined })));
     expect(await next.reap()).toEqual([]);
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["blank", "written"]);
+    expect(on.listSandboxFolders()).toEqual(["blank", "written"]);
     const started = await next.restart!({ sandboxId: "blank", guest: on.guest });
     expect((await fetchState(started)).note).toBe("as built");
     await next.remove("blank");

@@ -10,7 +10,7 @@ import { fetchGuest, fetchState } from "../../support/guest.ts";
 import { shareGuests } from "./guests.ts";
 
 const on = shareGuests();
-const { guest, dataDir, short, restore, take, processes, templateDir } = on;
+const { guest, short, restore, take, processes, templateDir } = on;
 
 describe("a snapshot of a running sandbox", () => {
   test("has only its own files, with a valid disk", async () => {
@@ -114,7 +114,7 @@ describe("a rollback", () => {
     await expect(rolling).rejects.toMatchObject({ code: "restore_failed" });
     expect((await fetchState(sandbox)).note).toBe("after");
     expect(await processes()).toEqual([sandbox.pid]);
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["kept"]);
+    expect(on.listSandboxFolders()).toEqual(["kept"]);
     const [listed] = await on.driver.list();
     expect(listed).toEqual(sandbox);
   });

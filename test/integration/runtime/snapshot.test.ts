@@ -142,7 +142,7 @@ describe("after a kill of the daemon", () => {
     expect((await fetchState(sandbox!)).note).toBe("as built");
     await next.reap();
     expect(await processes()).toEqual([sandbox!.pid]);
-    expect(readdirSync(join(dataDir, "sandboxes"))).toEqual(["survivor"]);
+    expect(on.listSandboxFolders()).toEqual(["survivor"]);
     return { next, sandbox: sandbox! };
   };
 
