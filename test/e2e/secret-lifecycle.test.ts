@@ -37,8 +37,10 @@ beforeAll(async () => {
   image = await makeBaseImage(dir, "curl", {
     programs: ["/usr/bin/curl"],
     config: { Cmd: ["sleep", "9999"] },
-    prepare: (tree) =>
-      mkdirSync(join(tree, "usr/local/share/ca-certificates"), { recursive: true }),
+    prepare(tree) {
+      for (const folder of ["run", "usr/local/share/ca-certificates"])
+        mkdirSync(join(tree, folder), { recursive: true });
+    },
   });
   mkdirSync(context);
   writeFileSync(env.TEMPLATECENTER_REGISTRY_CA_FILE, web.authority.certificate);

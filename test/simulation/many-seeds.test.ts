@@ -54,7 +54,7 @@ describe("the simulation", { timeout: scaled(20 * MINUTES) }, () => {
   });
 
   it("loses no snapshot in many seeds", async () => {
-    const { failed, totals } = await runFresh(["disasters"], { from, seeds: 20 }, cpus().length);
+    const { failed, totals } = await runFresh(["disasters"], { from, seeds: 60 }, cpus().length);
     expect(failed, JSON.stringify(failed)).toBeUndefined();
     expect(totals["removed snapshots"]).toBeGreaterThan(10);
   });
