@@ -46,7 +46,7 @@ beforeAll(async () => {
   await execa("npm", ["install", ...flags, tarball], { cwd: dir, env: npmEnvironment() });
   // A copy, because Node.js may be installed in a folder that only root can enter.
   await copyFile(process.execPath, join(bin, "node"));
-  await symlink(await findProgram("tar"), join(bin, "tar"));
+  for (const name of ["sh", "tar"]) await symlink(await findProgram(name), join(bin, name));
   await writeFile(join(home, "ca.pem"), domain.ca);
   await writeFile(join(home, "token"), `${String(body["token"])}\n`);
   await chmod(dir, 0o755);
@@ -87,6 +87,8 @@ test("a detached docker-api keeps the address, the token and the CA", async () =
   const { stdout, stderr } = await runAsUser(
     'eval "$(templatecenter docker-api --socket ~/docker.sock --detach)"; echo $DOCKER_HOST',
   );
+  // With an empty address, docker would turn to the host's own daemon.
+  expect(stdout, stderr).toBe(`unix://${home}/docker.sock`);
   onTestFinished(() => void process.kill(Number(/kill (\d+)/.exec(stderr)![1])));
   const docker = (line: string) =>
     execa("docker", ["--host", stdout, ...line.split(" ")], { cwd: dir });
