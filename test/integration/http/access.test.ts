@@ -114,6 +114,18 @@ describe("a request over TCP", () => {
     ]);
   });
 
+  it("has only its token's role, also at a node that has not heard of any token yet", async () => {
+    isRequired = false;
+    const { auth, log } = fixture.deps;
+    const catchUp = async () => void (isRequired = true);
+    const { app } = httpFixture({ auth, catchUp });
+    const socketPath = join(dir, "behind");
+    await server.close(0);
+    server = await listen({ app, host: "127.0.0.1", port: 0, socketPath, log, clock: realClock });
+    expect((await send("/v1/jobs/job-1/cancel", "e2b_00", post)).status).toBe(202);
+    expect((await send("/v1/jobs/job-1/cancel", "tct_read", post)).status).toBe(403);
+  });
+
   it("may carry the token as X-API-Key, as E2B's SDKs send it", async () => {
     const headers = { "x-api-key": "tct_read" };
     expect((await send("/v1/templates", undefined, { headers })).status).toBe(200);

@@ -22,7 +22,7 @@ const WINDOW_MS = 60_000;
 /** Behind a load balancer all callers have one address, and any of them could block the token. */
 const UNGUESSABLE_CHARACTERS = 32;
 
-const SOCKET_USER: Caller = { actor: "anonymous", role: "admin" };
+export const SOCKET_USER: Caller = { actor: "anonymous", role: "admin" };
 const STRANGER: Caller = { actor: "anonymous" };
 
 export const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();

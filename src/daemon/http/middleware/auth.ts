@@ -5,7 +5,13 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { AppError, isAppError, type Caller } from "../../../domain/index.ts";
-import { needsTokenError, sha256, tokenIn, assertNotSuspended } from "../kit/callers.ts";
+import {
+  SOCKET_USER,
+  needsTokenError,
+  sha256,
+  tokenIn,
+  assertNotSuspended,
+} from "../kit/callers.ts";
 import { findMissingRole, routePolicy } from "../kit/route-table.ts";
 import { type TokenCipher, callerAddress, toPeer } from "../kit/ports.ts";
 import type { AppContext, AppDeps, AuthConfig, Peer } from "../kit/ports.ts";
@@ -81,10 +87,15 @@ export function authenticateAnyToken(
   c: AppContext,
   identify: Identify,
 ): Promise<void> | undefined {
+  const token = tokenIn((name) => c.req.header(name)) ?? "";
   try {
-    return authenticate(c, auth, identify, tokenCipher);
+    const pending = authenticate(c, auth, identify, tokenCipher);
+    // Until this node has the cluster's first token, it takes a project's token for the operator.
+    // E2B's clients always send a key, so only the product's own form is worth the wait.
+    const isIgnored = pending === undefined && c.get("caller") === SOCKET_USER;
+    if (!isIgnored || !token.startsWith("tct_") || catchUp === undefined) return pending;
+    return catchUp().then(() => authenticate(c, auth, identify, tokenCipher));
   } catch (error) {
-    const token = tokenIn((name) => c.req.header(name)) ?? "";
     const isKnown = () => auth.issued?.find(sha256(token).toString("hex")) !== undefined;
     const mayBeNew = isAppError(error, "unauthorized") && ACCESS_TOKEN.test(token) && !isKnown();
     if (!mayBeNew || catchUp === undefined) throw error;
