@@ -93,7 +93,7 @@ test("backups and restores name what is damaged or missing, and change nothing t
   ] as const) {
     async function* members() {
       const documents = {
-        [HEADER]: { ...HEADER_VALUE, version: 2 },
+        [HEADER]: { ...HEADER_VALUE, version: 2, has_volumes: true },
         "volume.json": { node_id: "a", volume, layers, images: [[0]] },
         [END]: { missing: [] },
       };
