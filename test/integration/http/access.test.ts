@@ -116,7 +116,8 @@ describe("a request over TCP", () => {
 
   it("has only its token's role, also at a node that has not heard of any token yet", async () => {
     isRequired = false;
-    const { auth, log } = fixture.deps;
+    const { log } = fixture.deps;
+    const auth = { ...fixture.deps.auth, tokens: [] };
     const catchUp = async () => void (isRequired = true);
     const { app } = httpFixture({ auth, catchUp });
     const socketPath = join(dir, "behind");
