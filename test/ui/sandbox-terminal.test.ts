@@ -211,11 +211,13 @@ async function expectOutput(page: Page, command: string, line: string): Promise<
       async () => {
         await page.locator("#terminal").click();
         await page.keyboard.type(`\n${command}\n`);
-        return screen(page).getByText(line, { exact: true }).count();
+        const isShown = (await screen(page).getByText(line, { exact: true }).count()) > 0;
+        // A failure then shows the screen and the terminal's status.
+        return isShown || page.locator("#terminal-part").innerText();
       },
       { interval: 1_000 },
     )
-    .toBeGreaterThan(0);
+    .toBe(true);
 }
 
 test("a terminal keeps its shell and its output over a visit to the files and a reload", async () => {
