@@ -132,7 +132,7 @@
   const ESCAPES =
     /\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[()#][0-9A-Za-z]|[=>78A-Za-z])/g;
 
-  /** Reads the log from its beginning with each socket, because a rollback replaces the log. */
+  /** Reads the log from its beginning with each socket, so that no line is lost or repeated. */
   class SandboxLog extends SandboxStream {
     #decoder;
     #pending = "";
