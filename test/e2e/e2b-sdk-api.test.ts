@@ -15,10 +15,10 @@ describe("by address", () => declareSdkTests("address"));
 
 it("the README's lines work as they are", async () => {
   const readme = await readFile(join(import.meta.dirname, "../../README.md"), "utf8");
-  const [, part = ""] = /\[E2B's SDKs\][^]*?```sh\n([^]*?)```/.exec(readme) ?? [];
+  const [, part = ""] = /\[E2B's JavaScript SDK\][^]*?```sh\n([^]*?)```/.exec(readme) ?? [];
   const lines = part
     .replace(/^.*npm install e2b\n/, "")
-    .replaceAll("http://127.0.0.1:7330", nodes.address.url);
+    .replaceAll("http://127.0.0.1:7331", nodes.address.url);
   const { stdout } = await promisify(execFile)("sh", ["-ec", lines], {
     cwd: CLIENTS_DIR,
     timeout: scaled(60_000),
