@@ -96,6 +96,16 @@ const send = async (
 const post = { method: "POST" };
 const rows = () => fixture.audit.map(({ actor, action, result }) => [actor, action, result]);
 
+/** Replaces the server with that of a node that knows of no token. */
+async function serveBehind(catchUp: () => Promise<void>): Promise<void> {
+  isRequired = false;
+  const { auth, log } = fixture.deps;
+  const { app } = httpFixture({ auth: { ...auth, tokens: [] }, catchUp });
+  const socketPath = join(dir, "behind");
+  await server.close(0);
+  server = await listen({ app, host: "127.0.0.1", port: 0, socketPath, log, clock: realClock });
+}
+
 describe("a request over TCP", () => {
   it("needs a token, also for reading, but not for probes and metrics", async () => {
     expect(await send("/v1/templates")).toMatchObject({
@@ -114,17 +124,22 @@ describe("a request over TCP", () => {
     ]);
   });
 
-  it("has only its token's role, also at a node that has not heard of any token yet", async () => {
-    isRequired = false;
-    const { log } = fixture.deps;
-    const auth = { ...fixture.deps.auth, tokens: [] };
-    const catchUp = async () => void (isRequired = true);
-    const { app } = httpFixture({ auth, catchUp });
-    const socketPath = join(dir, "behind");
-    await server.close(0);
-    server = await listen({ app, host: "127.0.0.1", port: 0, socketPath, log, clock: realClock });
-    expect((await send("/v1/jobs/job-1/cancel", "e2b_00", post)).status).toBe(202);
-    expect((await send("/v1/jobs/job-1/cancel", "tct_read", post)).status).toBe(403);
+  it.each(["tct", "e2b"])(
+    "has only the role of its %s token, also at a node that has not heard of any token yet",
+    async (prefix) => {
+      const token = `${prefix}_${"1".repeat(40)}`;
+      issued.set(tokenHash(token), issued.get(tokenHash("tct_read"))!);
+      await serveBehind(async () => void (isRequired = true));
+      expect((await send("/v1/jobs/job-1/cancel", token, post)).status).toBe(403);
+    },
+  );
+
+  it("asks the members only once about a key that a cluster without tokens ignores", async () => {
+    let asked = 0;
+    await serveBehind(async () => void asked++);
+    for (const key of ["any", `e2b_${"0".repeat(40)}`, `e2b_${"0".repeat(40)}`])
+      expect((await send("/v1/templates", key)).status).toBe(200);
+    expect(asked).toBe(1);
   });
 
   it("may carry the token as X-API-Key, as E2B's SDKs send it", async () => {

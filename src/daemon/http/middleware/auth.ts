@@ -4,6 +4,7 @@
  * forwards.
  */
 import { timingSafeEqual } from "node:crypto";
+import { LRUCache } from "lru-cache";
 import { AppError, isAppError, type Caller } from "../../../domain/index.ts";
 import {
   SOCKET_USER,
@@ -77,31 +78,38 @@ function authenticate(
 }
 
 const ACCESS_TOKEN = /^(?:tct|e2b)_[0-9a-f]{40}$/;
+const MAX_PLACEHOLDERS = 1_000;
 
 /**
  * Like `authenticate`, but also finds an access token that another node has just created. Only a
  * wrong token within its address's limit gets that far, so guesses cause few requests to members.
  */
-export function authenticateAnyToken(
+export function createAuthenticate(
   { auth, tokenCipher, catchUp }: Pick<AppDeps, "auth" | "tokenCipher" | "catchUp">,
-  c: AppContext,
   identify: Identify,
-): Promise<void> | undefined {
-  const token = tokenIn((name) => c.req.header(name)) ?? "";
-  try {
-    const pending = authenticate(c, auth, identify, tokenCipher);
-    // Until this node has the cluster's first token, it takes a project's token for the operator.
-    // E2B's clients always send a key, so only the product's own form is worth the wait.
-    const isIgnored = pending === undefined && c.get("caller") === SOCKET_USER;
-    if (!isIgnored || !token.startsWith("tct_") || catchUp === undefined) return pending;
-    return catchUp().then(() => authenticate(c, auth, identify, tokenCipher));
-  } catch (error) {
-    const isKnown = () => auth.issued?.find(sha256(token).toString("hex")) !== undefined;
-    const mayBeNew = isAppError(error, "unauthorized") && ACCESS_TOKEN.test(token) && !isKnown();
-    if (!mayBeNew || catchUp === undefined) throw error;
-    return catchUp().then(() => {
-      if (!isKnown()) throw error;
-      return authenticate(c, auth, identify, tokenCipher);
-    });
-  }
+): (c: AppContext) => Promise<void> | undefined {
+  /** E2B's clients send a key even to a cluster without tokens. The members are asked once. */
+  const placeholders = new LRUCache<string, true>({ max: MAX_PLACEHOLDERS });
+  return (c) => {
+    const token = tokenIn((name) => c.req.header(name)) ?? "";
+    const attempt = () => authenticate(c, auth, identify, tokenCipher);
+    if (catchUp === undefined || !ACCESS_TOKEN.test(token)) return attempt();
+    try {
+      const pending = attempt();
+      // Until this node has the cluster's first token, it takes a project's token for the operator.
+      const isIgnored = pending === undefined && c.get("caller") === SOCKET_USER;
+      if (!isIgnored || placeholders.has(token)) return pending;
+      return catchUp().then(async () => {
+        await attempt();
+        if (c.get("caller") === SOCKET_USER) placeholders.set(token, true);
+      });
+    } catch (error) {
+      const isKnown = () => auth.issued?.find(sha256(token).toString("hex")) !== undefined;
+      if (!isAppError(error, "unauthorized") || isKnown()) throw error;
+      return catchUp().then(() => {
+        if (!isKnown()) throw error;
+        return attempt();
+      });
+    }
+  };
 }

@@ -12,7 +12,7 @@ import { startBody } from "../kit/written-body.ts";
 import { logRequest } from "../middleware/access-log.ts";
 import { noteSubject } from "../middleware/audit-subject.ts";
 import { createAudit } from "../middleware/audit.ts";
-import { authenticateAnyToken, type Identify } from "../middleware/auth.ts";
+import { createAuthenticate, type Identify } from "../middleware/auth.ts";
 import { addCommonHeaders, chooseRequestId } from "../middleware/common-headers.ts";
 import type { HostCheck } from "../middleware/host.ts";
 import { findIdempotencyKey, replayDeletion, serveOnce } from "../middleware/idempotency.ts";
@@ -53,10 +53,11 @@ export function requestSteps(
   const { clock, log, random } = deps;
   const revocations = createRevocations(deps.auth, clock);
   const audit = createAudit(deps);
+  const authenticate = createAuthenticate(deps, identify);
   const serve: AppMiddleware = async (c, next) => {
     if (listenerKind(c) === "tcp") checkHost("tcp", c.req.header("host"));
     assertSameOrigin(c);
-    const identifying = authenticateAnyToken(deps, c, identify);
+    const identifying = authenticate(c);
     if (identifying !== undefined) await identifying;
     endWithToken(revocations, c, deps.ui);
     const replaying = replayDeletion(deps.idempotency, c);
