@@ -80,31 +80,25 @@ interface Branch {
 
 /**
  * Lets a guest from a snapshot continue the log in another folder, and leaves the original to the
- * guest that still writes it. A failing disk costs the log, as in `append`.
+ * guest that still writes it.
  */
 export async function branchCommandLog(from: string, to: string, branch: Branch): Promise<void> {
   const parts = await listParts(from);
   const last = parts.at(-1);
   if (last === undefined) return;
   const listNames = ({ start }: StoredPart) => [partName(start), marksName(start)];
-  try {
-    // Only the last part still grows. It has no marks before its first byte.
-    for (const name of last.markBytes > 0 ? listNames(last) : [partName(last.start)])
-      await copyFile(join(from, name), join(to, name), constants.COPYFILE_FICLONE);
-    // The first guest may have made the log drop a part meanwhile.
-    const fixed = [...parts.slice(0, -1).flatMap(listNames), LIMIT_FILE];
-    await Promise.allSettled(fixed.map((name) => link(join(from, name), join(to, name))));
-    const log = await CommandLog.open(to);
-    // The output may end within a line.
-    const line = Buffer.from(`\n${toLogNotice(branch.notice)}`);
-    await log.append(log.guestEnd, line, { source: "kernel", atMs: branch.atMs });
-    await log.close();
-    await Promise.all([writeOffset(to, log.end - branch.guestPosition), flushCommandLog(to)]);
-  } catch {
-    // Without its offset, the log would take the new guest's output for known.
-    const names = (await listParts(to)).flatMap(listNames);
-    await Promise.all(names.map((name) => rm(join(to, name), { force: true })));
-  }
+  // Only the last part still grows. It has no marks before its first byte.
+  for (const name of last.markBytes > 0 ? listNames(last) : [partName(last.start)])
+    await copyFile(join(from, name), join(to, name), constants.COPYFILE_FICLONE);
+  // The first guest may have made the log drop a part meanwhile.
+  const fixed = [...parts.slice(0, -1).flatMap(listNames), LIMIT_FILE];
+  await Promise.allSettled(fixed.map((name) => link(join(from, name), join(to, name))));
+  const log = await CommandLog.open(to);
+  // The output may end within a line.
+  const line = Buffer.from(`\n${toLogNotice(branch.notice)}`);
+  await log.append(log.guestEnd, line, { source: "kernel", atMs: branch.atMs });
+  await log.close();
+  await Promise.all([writeOffset(to, log.end - branch.guestPosition), flushCommandLog(to)]);
 }
 
 /** Makes the log in the folder durable. A failing disk costs the log, as in `append`. */

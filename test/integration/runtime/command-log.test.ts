@@ -195,3 +195,10 @@ test("a guest from a snapshot continues the log, and the original stays as it is
   expect(await readGuestPosition(next)).toBe("before\nagain\n".length);
   expect(await readText(dir)).toBe("before\nabandoned\nlate\n");
 });
+
+test("a log that cannot be continued fails the rollback, which would otherwise lose the log", async () => {
+  await write("before\n");
+  const branch = { notice: "back", atMs: 2, guestPosition: 0 };
+  await expect(branchCommandLog(dir, join(dir, "missing"), branch)).rejects.toThrow("ENOENT");
+  expect(toText(await read())).toBe("before\n");
+});
