@@ -5,18 +5,21 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { provide } from "./setup/provide.mjs";
 
-/** Lint takes longer than all other checks together, so it runs beside them. */
-const LINT = "NODE_OPTIONS=--max-old-space-size=6144 npx eslint .";
-const OTHERS = [
+/** The longest come first, because a check that starts last is waited for alone. */
+const CHECKS = [
+  "npx prettier --check .",
+  "npx oxlint",
+  "npm run --silent typecheck",
+  "npx knip",
+  "npm run --silent deps",
+  "node scripts/docs.mjs --check",
+  "npx publint",
   "node scripts/check-manifest.mjs",
   "node scripts/check-repository.mjs",
-  "npx prettier --check .",
-  "npm run --silent typecheck",
-  "npm run --silent deps",
-  "npx knip",
-  "npx publint",
-  "node scripts/docs.mjs --check",
 ];
+
+/** Lint and the type check each take gigabytes of memory. */
+const CHECKS_AT_ONCE = 2;
 
 async function check(command) {
   /** @type {import("node:child_process").SpawnOptions} */
@@ -28,6 +31,9 @@ async function check(command) {
 }
 
 provide([]);
-const lint = check(LINT);
-for (const command of OTHERS) await check(command);
-await lint;
+const waiting = CHECKS.values();
+await Promise.all(
+  Array.from({ length: CHECKS_AT_ONCE }, async () => {
+    for (const command of waiting) await check(command);
+  }),
+);

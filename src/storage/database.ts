@@ -161,7 +161,7 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
       openHere.add(path);
       try {
         await repairFiles(path, log);
-        const fresh = new Level<string, string>(path, { ...LEVEL_FILES, multithreading: true });
+        const fresh = new Level(path, { ...LEVEL_FILES, multithreading: true });
         await fresh.open();
         level = fresh;
         compactor = new Compactor(fresh, () => repairFiles(path, log, true));

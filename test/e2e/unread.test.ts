@@ -48,7 +48,7 @@ const unmount = () => void execFileSync("umount", [daemon.dataDir]);
 
 /** Changes a row while the daemon is down. */
 async function rewrite(key: string, value: string): Promise<void> {
-  const level = new Level<string, string>(join(daemon.dataDir, "catalog"));
+  const level = new Level(join(daemon.dataDir, "catalog"));
   await level.put(key, value);
   await level.close();
 }
@@ -70,7 +70,7 @@ it("opens the disk that is mounted over the folder it was started on", async () 
 it("does not start with data of a newer release, and starts after it was removed", async () => {
   await daemon.stop();
   const key = `01!template\0${snapshotId}\0@cluster`;
-  const level = new Level<string, string>(join(daemon.dataDir, "catalog"));
+  const level = new Level(join(daemon.dataDir, "catalog"));
   const text = (await level.get(key)) ?? "";
   await level.close();
   await rewrite(key, text.replace("1:", "2:"));

@@ -121,7 +121,7 @@ const unite = (one: Checksums, other: Checksums = []): Checksums => [
   ...new Set([...one, ...other]),
 ];
 
-function uniteFiles(holder: Holder, other: Holder = holder): void {
+function uniteFiles(holder: Holder, other = holder): void {
   const all = [...(holder.largeFiles ?? []), ...(other.largeFiles ?? [])];
   const isInBoth = ({ name, state }: LargeFile) =>
     all.filter((file) => file.name === name && file.state === state).length === 2;

@@ -156,11 +156,11 @@ export interface MemoryDatabase extends Database {
 type Journal = readonly { readonly operations: readonly Operation[]; readonly sync: boolean }[];
 
 export function memoryDatabase(): MemoryDatabase {
-  return createDatabase(new MemoryLevel<string, string>(), []);
+  return createDatabase(new MemoryLevel(), []);
 }
 
 async function createLevel(journal: Journal): Promise<MemoryLevel> {
-  const level = new MemoryLevel<string, string>();
+  const level = new MemoryLevel();
   for (const { operations } of journal) await level.batch([...operations]);
   return level;
 }

@@ -128,7 +128,7 @@ function reportText(report: GcReport): Output {
     ...report.unanswered.map(({ node_id, reason }) => `no response from ${node_id}: ${reason}\n`),
     ...(report.in_touch
       ? []
-      : [`nothing is deleted now: ${report.held_back ?? "see \`doctor\`"}\n`]),
+      : [`nothing is deleted now: ${report.held_back ?? "see `doctor`"}\n`]),
   ];
   return sections(...parts);
 }

@@ -66,6 +66,6 @@ function reportText({ items, policy, in_touch, dry_run, held_back }: RetentionRe
   const head = ["TEMPLATE_ID", "LINE", "STATUS", "CREATED_AT", "LAST_USED_AT", "REASON", "STATE"];
   const isHeldBack = !in_touch || (dry_run && held_back !== undefined);
   const what = in_touch ? "automatic deletion is paused" : "nothing is deleted now";
-  const note = isHeldBack ? `${what}: ${held_back ?? "see \`doctor\`"}\n` : "";
+  const note = isHeldBack ? `${what}: ${held_back ?? "see `doctor`"}\n` : "";
   return [table(head, rows), note];
 }

@@ -157,7 +157,7 @@ export class Proposer {
       accepted: accepted === undefined ? EMPTY_ROW.accepted : toAccepted(accepted),
       acceptedIn,
     }));
-    const latest = latestAccepted(reports.map(({ accepted: accepted }) => accepted));
+    const latest = latestAccepted(reports.map(({ accepted }) => accepted));
     this.#highest = Math.max(this.#highest, latest.ballot.counter);
     const later = this.#deps.votersIn(round.key, latest.value);
     if (later !== undefined && later.number > round.voters.number) {
@@ -172,7 +172,7 @@ export class Proposer {
     if (next !== undefined) return this.#write(round, ballot, latest.version, next);
     // Only values that were accepted in this configuration count, see RegisterRow.acceptedIn.
     const agreeing = reports.filter(
-      ({ accepted: accepted, acceptedIn }) =>
+      ({ accepted, acceptedIn }) =>
         isSameBallot(accepted.ballot, latest.ballot) && acceptedIn === round.voters.number,
     );
     const isChosen = agreeing.length >= majoritySize(round.voters.nodes.length);

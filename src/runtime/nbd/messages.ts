@@ -60,7 +60,7 @@ export type FromServer =
   | { readonly kind: "pong" };
 
 /** A line that is cut off, because its sender was killed, closes the connection. */
-// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- the ends differ
+// oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the ends differ
 export function openChannel<In, Out>(socket: Duplex, listener: (message: In) => void) {
   socket.on("error", () => undefined);
   const lines = createInterface({ input: socket });

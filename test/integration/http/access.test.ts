@@ -136,7 +136,7 @@ describe("a request over TCP", () => {
 
   it("asks the members only once about a key that a cluster without tokens ignores", async () => {
     let asked = 0;
-    await serveBehind(async () => void asked++);
+    await serveBehind(async () => void (asked += 1));
     for (const key of ["any", `e2b_${"0".repeat(40)}`, `e2b_${"0".repeat(40)}`])
       expect((await send("/v1/templates", key)).status).toBe(200);
     expect(asked).toBe(1);

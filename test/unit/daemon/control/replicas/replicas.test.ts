@@ -172,7 +172,7 @@ describe("a replica that is no longer wanted", () => {
   }
 
   it("reports that it is being cleaned before its files are deleted", async () => {
-    const { reported: reported, drop } = await ready();
+    const { reported, drop } = await ready();
     await drop();
     await waitFor(() => reported.length === 2);
     expect(reported).toEqual([
@@ -182,7 +182,7 @@ describe("a replica that is no longer wanted", () => {
   });
 
   it("keeps its files when a sandbox has started meanwhile", async () => {
-    const { node, catalog, fake, reported: reported, drop } = await ready();
+    const { node, catalog, fake, reported, drop } = await ready();
     const used = new Set<string>();
     Object.assign(node.sandboxes, { uses: (id: string) => used.has(id) });
     catalog.subscribe(({ kind, value }) => {
