@@ -24,8 +24,9 @@ test("a sandbox uses a secret within its rules, and no memory, disk, log or back
   const placeholder = await sh("echo $API_KEY | busybox tee /dev/shm/kept");
   await cli(daemon, "sandbox pause one");
   await cli(daemon, `backup ${daemon.dataDir}/backup --without-secret-keys`);
+  // With -z, grep skips the holes of disks and memory files.
   const search = async (text: string) =>
-    (await execa("grep", ["-rlaF", "-D", "skip", text, daemon.dataDir], { reject: false })).stdout;
+    (await execa("grep", ["-rlzF", "-D", "skip", text, daemon.dataDir], { reject: false })).stdout;
   // The placeholder shows that the search reaches the guest's memory.
   expect(await search(`API_KEY=${placeholder}`)).toContain("/sandboxes/");
   expect(await search(VALUE)).toBe("");

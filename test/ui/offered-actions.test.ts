@@ -313,54 +313,52 @@ afterAll(() => observer.remove());
 // No node joins while another is dead.
 const toGroup = ({ kind, state }: Sample) => (state === "dead" ? `dead ${kind}` : kind);
 
-test.each([...Map.groupBy(samples, toGroup)])(
-  "the actions on %s work in each state and for each role",
-  async (_group, group) => {
-    const offers: Offer[] = [];
-    const subjects: Subject[] = [];
-    for (const sample of group) {
-      const { kind } = sample;
-      const key = await makeSample(site, sample);
-      const subject = { sample, firstKey: key, key };
-      subjects.push(subject);
-      const isAbout = (address: string) =>
-        decodeURIComponent(address)
-          .split(/[^\w-]/)
-          .includes(key);
-      for (const visitor of visitors) {
-        // A node's removal is offered among the members of the cluster.
-        const starts = [`/ui/${kind}`, `/ui/${kind}/${key}`, "/ui/cluster"];
-        const visits = crawl(visitor.page, starts, isAbout);
-        offers.push(...(await findOffers(visitor, visits, subject)));
-      }
+async function tryGroup(group: readonly Sample[]): Promise<void> {
+  const offers: Offer[] = [];
+  const subjects: Subject[] = [];
+  for (const sample of group) {
+    const { kind } = sample;
+    const key = await makeSample(site, sample);
+    const subject = { sample, firstKey: key, key };
+    subjects.push(subject);
+    const isAbout = (address: string) =>
+      decodeURIComponent(address)
+        .split(/[^\w-]/)
+        .includes(key);
+    for (const visitor of visitors) {
+      // A node's removal is offered among the members of the cluster.
+      const starts = [`/ui/${kind}`, `/ui/${kind}/${key}`, "/ui/cluster"];
+      const visits = crawl(visitor.page, starts, isAbout);
+      offers.push(...(await findOffers(visitor, visits, subject)));
     }
-    expect(offers).not.toEqual([]);
-    await tryOffers(offers);
-    for (const subject of subjects) await discard(subject);
-  },
-  scaled(600_000),
-);
+  }
+  expect(offers).not.toEqual([]);
+  await tryOffers(offers);
+  for (const subject of subjects) await discard(subject);
+}
+
+async function tryOtherLinks(): Promise<void> {
+  const offers: Offer[] = [];
+  for (const visitor of visitors) {
+    // The samples have covered the states, so two addresses of each shape are enough.
+    const counts = new Map<string, number>();
+    const isRare = (address: string) => {
+      const count = counts.get(toForm(address)) ?? 0;
+      counts.set(toForm(address), count + 1);
+      return count < 2;
+    };
+    offers.push(...(await findOffers(visitor, crawl(visitor.page, ["/ui/"], isRare))));
+  }
+  await tryOffers(offers);
+}
 
 test(
-  "every other link opens, and every other action works for each role",
+  "every link opens, and every action works in each state and for each role, and succeeds once",
   async () => {
-    const offers: Offer[] = [];
-    for (const visitor of visitors) {
-      // The samples have covered the states, so two addresses of each shape are enough.
-      const counts = new Map<string, number>();
-      const isRare = (address: string) => {
-        const count = counts.get(toForm(address)) ?? 0;
-        counts.set(toForm(address), count + 1);
-        return count < 2;
-      };
-      offers.push(...(await findOffers(visitor, crawl(visitor.page, ["/ui/"], isRare))));
-    }
-    await tryOffers(offers);
+    for (const group of Map.groupBy(samples, toGroup).values()) await tryGroup(group);
+    await tryOtherLinks();
+    const missed = ACTIONS.filter((action) => !succeeded.has(action)).map(({ path }) => path);
+    expect(missed.toSorted()).toEqual(Object.keys(OUT_OF_REACH).toSorted());
   },
-  scaled(600_000),
+  scaled(1_800_000),
 );
-
-test("each action has succeeded at least once", () => {
-  const missed = ACTIONS.filter((action) => !succeeded.has(action)).map(({ path }) => path);
-  expect(missed.toSorted()).toEqual(Object.keys(OUT_OF_REACH).toSorted());
-});

@@ -1,6 +1,6 @@
 /** Real guests that start from a base snapshot, at sizes of their own. */
 import { execFileSync } from "node:child_process";
-import { copyFileSync, readdirSync, statSync } from "node:fs";
+import { copyFileSync, globSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { toGuestSize, type DriverSnapshot, type GuestSpec } from "../../../src/domain/index.ts";
@@ -40,8 +40,7 @@ const start = (sandboxId: string, snapshot: DriverSnapshot, guest: GuestSpec, mo
     ...more,
   });
 
-const bases = () =>
-  readdirSync(join(on.dataDir, "sandboxes/.bases")).filter((name) => name.startsWith("cpus"));
+const bases = () => globSync("cpus*", { cwd: join(on.dataDir, "sandboxes/.bases") });
 
 test("images of different sizes share one memory file, and each starts its own command", async () => {
   const larger = join(on.short, "larger.ext4");
