@@ -5,6 +5,7 @@ import { configDefaults, defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { isTestFile, readManifest } from "./scripts/suites/manifest.mjs";
 import { ResultsReporter } from "./test/harness/results-reporter.ts";
+import { SEED } from "./test/support/seed.ts";
 import { scaled } from "./test/support/time-scale.ts";
 
 /** A file may run several daemons and guests. */
@@ -36,6 +37,9 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
+/** A run with its own seed also shows that no test depends on the tests before it. */
+const order = { shuffle: { tests: process.env["TEST_SEED"] !== undefined }, seed: SEED };
+
 /** Does not extend the root, whose `maxWorkers` would then override that of the command line. */
 const project = (name: string, include: string[], exclude: string[], options: object = {}) => ({
   test: {
@@ -51,6 +55,7 @@ const project = (name: string, include: string[], exclude: string[], options: ob
     expect: { poll: { timeout: scaled(60_000) } },
     // A failed comparison of messages shows them whole.
     chaiConfig: { truncateThreshold: 1_000 },
+    sequence: order,
     ...options,
   },
 });
@@ -64,11 +69,11 @@ export default defineConfig({
     globalSetup: ["test/harness/setup-run.ts", "test/harness/setup-processes.ts"],
     reporters: ["default", ...(results === undefined ? [] : [new ResultsReporter(results)])],
     coverage: { provider: "v8", include: ["src/**"], reporter: ["text-summary"] },
-    sequence: { sequencer: LongestFirst },
+    sequence: { ...order, sequencer: LongestFirst },
     projects: [
       project("isolated", isolated, alone),
       project("shared", ["test/**/*.test.ts"], [...isolated, ...alone], { isolate: false }),
-      project("alone", alone, [], { maxWorkers: 1, sequence: { groupOrder: 1 } }),
+      project("alone", alone, [], { maxWorkers: 1, sequence: { ...order, groupOrder: 1 } }),
     ],
   },
 });
