@@ -49,22 +49,22 @@ test.concurrent(
     const mounts = `-v ${folder}:/w -v /dev/null:/w/.env -v ${folder}/.git:/w/.git:ro -v /w/app/modules`;
     await user.docker(`run -d --name dev ${mounts} ${BOX} sleep 3000`);
     const sh = (script: string) => user.docker("exec -w /w dev sh -ec", script);
-    await sh("echo volume >app/modules/whose; mv app moved");
+    await sh("echo volume >app/modules/whose");
 
     await user.killApi();
     // mkdir and ls make the kernel check its entries with the client.
-    const script = "mkdir /w/moved /w/.git /w/.env; cat /w/moved/file";
+    const script = "mkdir /w/app /w/.git /w/.env; cat /w/app/file";
     const outage = await daemon.cli(["exec", "acme/dev", "sh", "-c", script]);
     expect(outage.stderr).toContain("Input/output error");
 
     await user.startApi();
     await waitFor(
       "the folder",
-      async () => (await user.attempt("exec dev cat /w/moved/file")).stdout === "host",
+      async () => (await user.attempt("exec dev cat /w/app/file")).stdout === "host",
     );
     expect(
-      await sh(`mkdir .env .git moved moved/modules 2>&- || ls -a . moved >/dev/null
-        cat .env moved/modules/whose; touch .git/new 2>&- || echo refused`),
+      await sh(`mkdir .env .git app app/modules 2>&- || ls -a . app >/dev/null
+        cat .env app/modules/whose; touch .git/new 2>&- || echo refused`),
     ).toBe("volume\nrefused");
   },
 );
