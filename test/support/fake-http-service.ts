@@ -734,9 +734,9 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
     networks: fakeNetworks(),
     secrets: fakeSecrets(),
     refs: {
-      async list(id) {
+      async list(id, limit) {
         const items = service.refs.filter((ref) => ref.snapshot_id === id);
-        return { items, count: items.length, unanswered: [] };
+        return { items: items.slice(0, limit), count: items.length, unanswered: [] };
       },
       findBySandbox: async (sandbox_id) => aRef({ sandbox_id }),
       acquire: async ({ snapshot_id, sandbox_id }) => aRef({ snapshot_id, sandbox_id }),
