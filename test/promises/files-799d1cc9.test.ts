@@ -1,8 +1,8 @@
-/** A backup and a bundle that 799d1cc9 wrote. The tests share one empty node, and run in order. */
+/** A backup and a bundle that 799d1cc9 wrote. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterEach, beforeEach, expect, it } from "vitest";
 import { TestDaemon } from "../support/daemon.ts";
 import { projectOnto, releasedLists, unpackReleased } from "../support/released.ts";
 import { PROJECT_TOKENS } from "./three-tokens.ts";
@@ -13,14 +13,14 @@ const then = releasedLists("799d1cc9", "three");
 let dir = "";
 let daemon: TestDaemon;
 
-beforeAll(async () => {
+beforeEach(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-released-"));
   await unpackReleased("799d1cc9", "files", dir);
   daemon = await TestDaemon.make("rootfs");
   await daemon.start();
 });
 
-afterAll(async () => {
+afterEach(async () => {
   await daemon.remove();
   await rm(dir, { recursive: true, force: true });
 });
@@ -32,12 +32,10 @@ it("imports the bundle of a project's template", async () => {
     ({ display_name }) => display_name === "private",
   )!;
   expect(await daemon.get("/v1/templates/private")).toMatchObject({
+    template_id,
     status: "READY",
     artifact_digest,
     labels,
-  });
-  expect(await daemon.cli(["tpl", "delete", String(template_id), "--force"])).toMatchObject({
-    code: 0,
   });
 });
 

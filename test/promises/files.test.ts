@@ -1,8 +1,8 @@
-/** Backups and a bundle that f9e846cc wrote. The tests share one empty node, and run in order. */
+/** Backups and a bundle that f9e846cc wrote. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterEach, beforeEach, expect, it } from "vitest";
 import { TestDaemon } from "../support/daemon.ts";
 import { projectOnto, releasedLists, unpackReleased } from "../support/released.ts";
 import { THREE_TOKENS } from "./three-tokens.ts";
@@ -12,14 +12,14 @@ const BUNDLE_SIGNER = "12D3KooWQ17nWFsUniPGGqEfWnK2QH55HS2VG255PzBBm44HxRzm";
 let dir = "";
 let daemon: TestDaemon;
 
-beforeAll(async () => {
+beforeEach(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-released-"));
   await unpackReleased("f9e846cc", "files", dir);
   daemon = await TestDaemon.make("rootfs");
   await daemon.start();
 });
 
-afterAll(async () => {
+afterEach(async () => {
   await daemon.remove();
   await rm(dir, { recursive: true, force: true });
 });

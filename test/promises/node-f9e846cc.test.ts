@@ -1,5 +1,5 @@
-/** Opens the data folder of a node of f9e846cc. The tests share one daemon, and run in order. */
-import { afterAll, beforeAll, expect, it } from "vitest";
+/** Opens the data folder of a node of f9e846cc. */
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import { filesBelow, projectOnto, releasedLists } from "../support/released.ts";
 import { verify } from "../support/webhook-receiver.ts";
@@ -21,7 +21,9 @@ beforeAll(async () => {
 afterAll(() => node.remove());
 
 it("still has every record and file unchanged, also after a garbage collection", async () => {
-  const { daemon } = node;
+  // The other tests change the shared node.
+  const { daemon, files, remove } = await startReleasedNode();
+  onTestFinished(remove);
   const expectAll = async () => {
     for (const [kind, items] of Object.entries(releasedLists("f9e846cc", "alone"))) {
       expect(projectOnto(items, await daemon.items(`/v1/${kind}`)), kind).toEqual(items);
@@ -31,7 +33,7 @@ it("still has every record and file unchanged, also after a garbage collection",
   expect((await daemon.request("POST", "/v1/gc")).status).toBe(200);
   expect((await daemon.request("POST", "/v1/compat/rescan", { all_nodes: true })).status).toBe(200);
   await expectAll();
-  expect(filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(node.files));
+  expect(filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(files));
 });
 
 it("accepts the active tokens within their roles, and no request without one", async () => {
@@ -90,6 +92,7 @@ it("starts a sandbox from a snapshot, with what its origin wrote", async () => {
 });
 
 it("continues the audit trail, whose chain stays intact", async () => {
+  expect((await node.daemon.request("POST", "/v1/gc")).status).toBe(200);
   const [newest] = await node.daemon.items("/v1/audit");
   const [released] = releasedLists("f9e846cc", "alone")["audit"]!;
   expect(newest!["sequence"]).toBeGreaterThan(Number(released!["sequence"]));
