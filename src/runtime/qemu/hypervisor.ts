@@ -268,7 +268,8 @@ export class QemuHypervisor implements Hypervisor {
     vm.assertMappings = async () => {
       const { pid } = started.process.id;
       const mappings = readMaps(pid);
-      await assertReadOnly(pid, dir, started.access, mappings);
+      // A warm VM has moved to its sandbox's folder by now.
+      await assertReadOnly(pid, vm.dir, started.access, mappings);
       await assertLayerMapped(pid, memory, mappings);
     };
     vm.onLoad = (isLoaded) => noteLoad(saved["qemu_version"], isLoaded);

@@ -208,14 +208,12 @@ describe("the pool", () => {
 
   test("does not run the guest of a user's snapshot ahead", async () => {
     await restore("source");
-    const input = { sandboxId: "source", snapshotId: "snap", dir: templateDir("snap") };
-    const snapshot = await on.driver.snapshotSandbox(input);
+    const snapshot = await on.take("source", "snap");
     await restore("cold", snapshot);
     await on.driver.warm(snapshot, guest, 1);
     const waiting = await processes();
     expect(waiting).toContain((await restore("pooled", snapshot)).pid);
     expect(await runScript("pooled")).toEqual(await runScript("cold"));
-    await on.driver.removeSnapshot(snapshot);
   });
 
   test("protects processes that are starting from the search for leftovers", async () => {
