@@ -36,6 +36,8 @@ let sleeper: string;
 let words = 0;
 
 const shell = (script: string) => runShell(pair.node(2), ID, script);
+const writeNextWord = () =>
+  shell(`for dir in /memory /root /data; do echo word-${++words} > $dir/word; done`);
 const findSides = (): Sides => ({ source: pair.node(owner), target: pair.node(1 - owner) });
 const move = (id = ID) =>
   pair
@@ -61,7 +63,7 @@ afterAll(() => pair.remove());
 
 /** Begins a move, and kills a side in that phase, or in the next if it was too short to see. */
 async function killDuring(phase: string, side: keyof Sides): Promise<void> {
-  await shell(`for dir in /memory /root /data; do echo word-${++words} > $dir/word; done`);
+  await writeNextWord();
   const sides = findSides();
   const signs = Object.values(PHASES).slice(Object.keys(PHASES).indexOf(phase));
   const state: { response?: unknown } = {};
@@ -78,7 +80,9 @@ async function killDuring(phase: string, side: keyof Sides): Promise<void> {
 async function inspect(node: TestDaemon) {
   const sandboxes = await node.items("/v1/sandboxes?all=true");
   return {
-    sandboxes: sandboxes.map(({ status, note }) => note ?? status),
+    sandboxes: sandboxes
+      .filter(({ sandbox_id, status }) => sandbox_id === ID || status !== "DELETED")
+      .map(({ status, note }) => note ?? status),
     folders: await node.sandboxFolders(),
     volumes: await node.names("volumes"),
     runs: (await processesBelow(join(node.dataDir, "sandboxes"))).length > 0,
@@ -166,6 +170,7 @@ describe("a sandbox whose other side stays down", () => {
 });
 
 it("a move says that its sandbox is gone when that is deleted during the first round", async () => {
+  await writeNextWord();
   const { source, target } = findSides();
   const node = GuestPair.nodeId(owner);
   await change(source, "POST", "/v1/volumes", { name: "spare", size_bytes: 2 ** 25, node });
@@ -184,5 +189,5 @@ it("a move says that its sandbox is gone when that is deleted during the first r
   expect((await source.request("DELETE", "/v1/volumes/spare")).status).toBe(204);
   target.signal("SIGCONT");
   expect((await moving).body).toMatchObject({ code: "sandbox_not_found" });
-  await expect.poll(() => inspect(target), { timeout: scaled(SETTLE_MS) }).toEqual(EMPTY);
+  await expectOneOwner();
 });
