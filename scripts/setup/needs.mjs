@@ -150,6 +150,9 @@ export const NEEDS = {
   ),
   debootstrap: packages(withProgram("debootstrap"), KEYRING),
   faketime: packages(withProgram("faketime")),
+  "foreign-busybox": {
+    provide: () => unpackPackages(["busybox-static"], { architecture: FOREIGN.name }),
+  },
   "foreign-guests": {
     packages: [FOREIGN.qemu],
     provide: () => installGuest("--platform", FOREIGN.name),
