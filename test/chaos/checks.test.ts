@@ -141,6 +141,7 @@ describe("the checks", () => {
     await watched.start();
     await daemon.kill();
     expect(watched.exits).toEqual(["SIGKILL"]);
+    await daemon.start();
   });
 });
 

@@ -65,7 +65,8 @@ async function confirm(path: string): Promise<void> {
     headers: { cookie, origin: new URL(a.url).origin },
     redirect: "manual",
   });
-  expect(done.headers.get("location"), await done.text()).toContain("-deleted");
+  const list = path.split("/").slice(0, 3).join("/");
+  expect(done.headers.get("location"), await done.text()).toBe(list);
 }
 
 beforeAll(async () => {
