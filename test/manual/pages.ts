@@ -12,8 +12,8 @@ const CLEAN_UP = `templatecenter ps -aq | xargs -r templatecenter rm -f && until
 export const listPages = (folder: string): string[] =>
   readdirSync(join(ROOT, folder)).map((name) => `${folder}/${name}`);
 
-/** @param pages in their order; a page that is named twice runs once */
-export function testPages(hostCount: number, pages: string[]): () => Hosts {
+/** Starts hosts with a running daemon for the tests of a file. */
+export function useHosts(hostCount: number): () => Hosts {
   let hosts: Hosts;
   beforeAll(async () => {
     hosts = await openHosts(hostCount);
@@ -23,14 +23,23 @@ export function testPages(hostCount: number, pages: string[]): () => Hosts {
       });
   });
   afterAll(() => hosts.close());
+  return () => hosts;
+}
+
+/** Runs the page's commands, and removes the sandboxes and tokens that they have left. */
+export async function checkPage(hosts: Hosts, path: string): Promise<void> {
+  await runPage(hosts, path);
+  const { exitCode, output } = await hosts.run(CLEAN_UP);
+  expect(exitCode, output).toBe(0);
+}
+
+/** @param pages in their order; a page that is named twice runs once */
+export function testPages(hostCount: number, pages: string[]): () => Hosts {
+  const getHosts = useHosts(hostCount);
   test.each([...new Set(pages)])(
     "the commands of %s print what the page shows",
-    async (path) => {
-      await runPage(hosts, path);
-      const { exitCode, output } = await hosts.run(CLEAN_UP);
-      expect(exitCode, output).toBe(0);
-    },
+    (path) => checkPage(getHosts(), path),
     scaled(600_000),
   );
-  return () => hosts;
+  return getHosts;
 }

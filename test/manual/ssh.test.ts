@@ -1,16 +1,16 @@
 /** The guide to ssh, with OpenSSH's client and server: first its commands, then what it claims. */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { beforeAll, describe, expect, test } from "vitest";
+import { beforeAll, expect, test } from "vitest";
 import { scaled } from "../support/time-scale.ts";
 import { ROOT } from "./hosts.ts";
-import { testPages } from "./pages.ts";
+import { checkPage, useHosts } from "./pages.ts";
 import { serveSshImage } from "./ssh-image.ts";
 
 const PAGE = "docs/guides/ssh.md";
 const SSH_FAILED = 255;
 
-const getHosts = testPages(2, [PAGE]);
+const getHosts = useHosts(2);
 
 /** Returns the output of a command that must succeed. */
 async function run(command: string, host = 1): Promise<string> {
@@ -59,98 +59,118 @@ async function openSession(host = 1) {
 const awaitSleep = (name: string) =>
   run(`until templatecenter sandbox info ${name} | grep asleep; do sleep 1; done`);
 
-describe("a sandbox of the guide's template", { timeout: scaled(240_000) }, () => {
-  test("gives a session a terminal, its exit code, and the variables in /etc/environment", async () => {
-    await startDev("--env GREETING=hello");
-    expect(await run("ssh -t dev tty")).toMatch(/^\/dev\/pts\/\d+$/);
-    expect(await getHosts().run("ssh dev 'echo $GREETING; exit 7'")).toEqual({
-      exitCode: 7,
-      output: "\r\n",
-    });
-    await run(await findInPage(/templatecenter exec .*\/etc\/environment'/));
-    expect(await run("ssh dev 'echo $GREETING'")).toBe("hello");
+/** The sandbox gives a session a terminal, its exit code, and the variables in /etc/environment. */
+async function useTerminal(): Promise<void> {
+  await startDev("--env GREETING=hello");
+  expect(await run("ssh -t dev tty")).toMatch(/^\/dev\/pts\/\d+$/);
+  expect(await getHosts().run("ssh dev 'echo $GREETING; exit 7'")).toEqual({
+    exitCode: 7,
+    output: "\r\n",
   });
+  await run(await findInPage(/templatecenter exec .*\/etc\/environment'/));
+  expect(await run("ssh dev 'echo $GREETING'")).toBe("hello");
+}
 
-  test("is reached through a local port, and forwards ports as editors need it", async () => {
-    const direct = "-o ProxyCommand=none -o HostName=127.0.0.1 -p 2222";
-    const output = await run(`templatecenter exec dev httpd -p 127.0.0.1:8000 -h /etc
+/** The sandbox is reached through a local port, and forwards ports as editors need it. */
+async function forwardPorts(): Promise<void> {
+  const direct = "-o ProxyCommand=none -o HostName=127.0.0.1 -p 2222";
+  const output = await run(`templatecenter exec dev httpd -p 127.0.0.1:8000 -h /etc
       templatecenter port-forward dev 2222:22 > forwarding & forward=$!
       until [ -s forwarding ]; do sleep 0.2; done
       ssh ${direct} -f -D 127.0.0.1:1080 dev sleep 600
       curl -fsS --socks5 127.0.0.1:1080 http://127.0.0.1:8000/group; kill $forward`);
-    expect(output).toContain("root:x:0:");
-  });
+  expect(output).toContain("root:x:0:");
+}
 
-  test("stays awake during a silent session, and wakes for a new one", async () => {
-    await startDev("--sleep-after 5s");
-    const session = await openSession();
-    await run("templatecenter run --name later --sleep-after 8s devbox");
-    await awaitSleep("later");
-    expect(await run("templatecenter sandbox info dev")).not.toContain("asleep");
-    await session.finish();
-    await awaitSleep("dev");
-    expect(await run("ssh dev echo awake")).toBe("awake");
-  });
+/** The sandbox stays awake during a silent session, and wakes for a new one. */
+async function sleepAndWake(): Promise<void> {
+  await startDev("--sleep-after 5s");
+  const session = await openSession();
+  await run("templatecenter run --name later --sleep-after 8s devbox");
+  await awaitSleep("later");
+  expect(await run("templatecenter sandbox info dev")).not.toContain("asleep");
+  await session.finish();
+  await awaitSleep("dev");
+  expect(await run("ssh dev echo awake")).toBe("awake");
+}
 
-  test("keeps its session through a fork and a snapshot, and the fork takes connections", async () => {
-    await startDev();
-    const session = await openSession();
-    const fork = await run("templatecenter sandbox fork dev 2> /dev/null");
-    await run("templatecenter snapshot create dev");
-    expect(await run(`ssh ${fork} hostname`)).toBe(fork);
-    await session.finish();
-  });
+/** The sandbox keeps its session through a fork and a snapshot, and the fork takes connections. */
+async function forkDuringSession(): Promise<void> {
+  await startDev();
+  const session = await openSession();
+  const fork = await run("templatecenter sandbox fork dev 2> /dev/null");
+  await run("templatecenter snapshot create dev");
+  expect(await run(`ssh ${fork} hostname`)).toBe(fork);
+  await session.finish();
+}
 
-  test("ends its session at a pause, and then says why it takes no connection", async () => {
-    const session = await openSession();
-    await run("templatecenter sandbox pause dev");
-    expect(await session.ended).toMatchObject({ exitCode: SSH_FAILED });
-    expect(await getHosts().run("ssh dev true")).toMatchObject({
-      exitCode: SSH_FAILED,
-      output: expect.stringMatching(/^error: .* is PAUSED.*resume it/) as string,
-    });
-    await run("templatecenter sandbox resume dev");
-    expect(await run("ssh dev echo resumed")).toBe("resumed");
+/** The sandbox ends its session at a pause, and then says why it takes no connection. */
+async function pauseDuringSession(): Promise<void> {
+  const session = await openSession();
+  await run("templatecenter sandbox pause dev");
+  expect(await session.ended).toMatchObject({ exitCode: SSH_FAILED });
+  expect(await getHosts().run("ssh dev true")).toMatchObject({
+    exitCode: SSH_FAILED,
+    output: expect.stringMatching(/^error: .* is PAUSED.*resume it/) as string,
   });
+  await run("templatecenter sandbox resume dev");
+  expect(await run("ssh dev echo resumed")).toBe("resumed");
+}
 
-  test("resumes for a connection if it has --auto-resume", async () => {
-    await startDev("--auto-resume");
-    await run("templatecenter sandbox pause dev");
-    expect(await run("ssh dev echo resumed")).toBe("resumed");
-  });
+/** The sandbox resumes for a connection if it has --auto-resume. */
+async function resumeForConnection(): Promise<void> {
+  await startDev("--auto-resume");
+  await run("templatecenter sandbox pause dev");
+  expect(await run("ssh dev echo resumed")).toBe("resumed");
+}
 
-  test("is reached by HTTPS with a token, also after a move to another node", async () => {
-    const folder = "/etc/templatecenter";
-    await run(`openssl rand -hex 32 > ${folder}/token
+/** The sandbox is reached by HTTPS with a token, also after a move to another node. */
+async function connectByHttps(): Promise<void> {
+  const folder = "/etc/templatecenter";
+  await run(`openssl rand -hex 32 > ${folder}/token
       openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=sandboxes \\
         -addext subjectAltName=IP:10.0.0.1 -keyout ${folder}/key.pem -out ${folder}/cert.pem &&
       chmod 600 ${folder}/token ${folder}/key.pem && export NODE_EXTRA_CA_CERTS=${folder}/cert.pem`);
-    await getHosts().write(
-      `${folder}/config.toml`,
-      `listen = "10.0.0.1:7330"
+  await getHosts().write(
+    `${folder}/config.toml`,
+    `listen = "10.0.0.1:7330"
       api_token_file = "${folder}/token"
       tls_cert_file = "${folder}/cert.pem"
       tls_key_file = "${folder}/key.pem"`,
-    );
-    const beforeRestart = await openSession();
-    await run("systemctl restart templatecenter");
-    expect(await beforeRestart.ended).toMatchObject({ exitCode: SSH_FAILED });
-    // Both hosts read this file, and the second one restarts when it joins.
-    await run(`sed -i /^listen/d ${folder}/config.toml`);
-    await run("templatecenter token create --role use > ~/.ssh/cluster-token");
-    await run("templatecenter cluster token > join-token");
-    await run("templatecenter cluster join - < join-token", 2);
-    await run("until [ $(templatecenter cluster status | grep -c ALIVE) = 2 ]; do sleep 1; done");
+  );
+  const beforeRestart = await openSession();
+  await run("systemctl restart templatecenter");
+  expect(await beforeRestart.ended).toMatchObject({ exitCode: SSH_FAILED });
+  // Both hosts read this file, and the second one restarts when it joins.
+  await run(`sed -i /^listen/d ${folder}/config.toml`);
+  await run("templatecenter token create --role use > ~/.ssh/cluster-token");
+  await run("templatecenter cluster token > join-token");
+  await run("templatecenter cluster join - < join-token", 2);
+  await run("until [ $(templatecenter cluster status | grep -c ALIVE) = 2 ]; do sleep 1; done");
 
-    const remote = await findInPage(/ProxyCommand .*--server.*/);
-    await run(`sed -i 's|ProxyCommand .*|${remote}|' ~/.ssh/config`);
-    await startDev("--node host-1", /--server.*-token/.exec(remote)?.[0]);
-    const beforeMove = await openSession(2);
-    await run("templatecenter sandbox move dev host-2");
-    expect(await beforeMove.ended).toMatchObject({ exitCode: SSH_FAILED });
-    await run(
-      "head -c 4000000 /dev/urandom > sent && rsync sent dev: && scp -q dev:sent back && cmp sent back",
-      2,
-    );
-  });
-});
+  const remote = await findInPage(/ProxyCommand .*--server.*/);
+  await run(`sed -i 's|ProxyCommand .*|${remote}|' ~/.ssh/config`);
+  await startDev("--node host-1", /--server.*-token/.exec(remote)?.[0]);
+  const beforeMove = await openSession(2);
+  await run("templatecenter sandbox move dev host-2");
+  expect(await beforeMove.ended).toMatchObject({ exitCode: SSH_FAILED });
+  await run(
+    "head -c 4000000 /dev/urandom > sent && rsync sent dev: && scp -q dev:sent back && cmp sent back",
+    2,
+  );
+}
+
+test(
+  "the guide's commands work, and its sandbox does what the guide says",
+  { timeout: scaled(900_000) },
+  async () => {
+    await checkPage(getHosts(), PAGE);
+    await useTerminal();
+    await forwardPorts();
+    await sleepAndWake();
+    await forkDuringSession();
+    await pauseDuringSession();
+    await resumeForConnection();
+    await connectByHttps();
+  },
+);

@@ -1,4 +1,5 @@
 /** Compares the disk space that a real boot takes with the space that it has reserved. */
+import { rmSync } from "node:fs";
 import { expect, test } from "vitest";
 import type { WithSpace } from "../../../src/domain/index.ts";
 import { sumAllocated, walkLiveFiles } from "../../support/live-files.ts";
@@ -18,6 +19,8 @@ test.each([
 ])(
   "the boot of a $kind of $memoryMib MiB takes no more space than it has reserved",
   async ({ guest, memoryMib, usesBase }) => {
+    // An earlier start may have booted the base.
+    rmSync(on.sandboxDir(".bases"), { recursive: true, force: true });
     const boots: { reservedBytes: number; usedBytes: number }[] = [];
     const withSpace: WithSpace = async (reservedBytes, work) => {
       const before = measureData();

@@ -49,9 +49,10 @@ function* findLeaks({ node, core }: Client, infos: readonly SandboxInfo[]): Gene
   for (const id of [...vms.keys(), ...paused.keys(), ...stopped.keys()]) {
     if (!ids.includes(id)) yield `the guest ${id} has no sandbox`;
   }
-  const isServed = infos.some(
-    (info) => vms.has(info.sandbox_id) && listServedMounts(info).length > 0,
-  );
+  // A sandbox that is paused with its memory may have open files in the temporary guest.
+  const hasPrograms = ({ sandbox_id: id, pause_mode }: SandboxInfo) =>
+    vms.has(id) || (paused.has(id) && pause_mode !== "filesystem");
+  const isServed = infos.some((info) => hasPrograms(info) && listServedMounts(info).length > 0);
   if (!isServed && infos.some(({ purpose }) => purpose !== undefined))
     yield "a temporary guest is left";
   const needed = infos.flatMap(listVolumeNames);
