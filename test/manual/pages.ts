@@ -33,13 +33,14 @@ export async function checkPage(hosts: Hosts, path: string): Promise<void> {
   expect(exitCode, output).toBe(0);
 }
 
-/** @param pages in their order; a page that is named twice runs once */
-export function testPages(hostCount: number, pages: string[]): () => Hosts {
+/** @param pages later pages use what earlier pages have made; a page that is named twice runs once */
+export function testPages(hostCount: number, pages: string[]): void {
   const getHosts = useHosts(hostCount);
-  test.each([...new Set(pages)])(
-    "the commands of %s print what the page shows",
-    (path) => checkPage(getHosts(), path),
-    scaled(600_000),
+  test(
+    "the pages' commands print what the pages show",
+    { timeout: scaled(1_200_000) },
+    async () => {
+      for (const path of new Set(pages)) await checkPage(getHosts(), path);
+    },
   );
-  return getHosts;
 }

@@ -188,12 +188,14 @@ beforeAll(async () => {
   await openPages(customer, (shape) => shape);
 });
 
-test("the crawl has found a live page of each kind of object", () => {
+/** The crawl has found a live page of each kind of object. */
+function expectEachKind(): void {
   const shapes = pages.filter(({ isLive }) => isLive).map(({ address }) => toShape(address));
   for (const kind of keys.keys()) expect(shapes.join(" ")).toContain(`/ui/${kind}`);
-});
+}
 
-test("a paused page differs from a fresh load, until it is resumed", async () => {
+/** A paused page differs from a fresh load, until it is resumed. */
+async function pauseAndResume(): Promise<void> {
   const open = pages.find(({ address }) => address === "/ui/secrets")!;
   await open.page.getByRole("button", { name: "Live", exact: true }).click();
   await open.page.getByRole("button", { name: "Paused", exact: true }).waitFor();
@@ -202,17 +204,19 @@ test("a paused page differs from a fresh load, until it is resumed", async () =>
   await expect.poll(async () => (await compare(open)).join()).toMatch(RegExp(`fresh: .*${name}`));
   await open.page.getByRole("button", { name: "Paused", exact: true }).click();
   await expect.poll(() => compare(open)).toEqual([]);
-});
+}
 
-test("a sandbox falls asleep while its pages are open", async () => {
+/** A sandbox falls asleep while its pages are open. */
+async function fallAsleep(): Promise<void> {
   expect(pages.filter(({ address }) => address.includes(sleeper))).not.toEqual([]);
   const readSleep = async () => (await site.a.get(`/v1/sandboxes/${sleeper}`))["asleep_since"];
   const before = await readSleep();
   expect(await site.a.cli(["exec", sleeper, "echo"])).toMatchObject({ code: 0 });
   await waitFor("a new sleep", async () => ![undefined, before].includes(await readSleep()));
-});
+}
 
-test.each(["b", "c"] as const)("each page follows random operations at node %s", async (id) => {
+/** Each page follows random operations at the node. */
+async function operateAt(id: "b" | "c"): Promise<void> {
   const readSleep = async () => (await site.a.get(`/v1/sandboxes/${sleeper}`))["asleep_since"];
   const asleepSince = await waitFor("the sleep", readSleep);
   const audited = await listAuditedActions();
@@ -224,32 +228,36 @@ test.each(["b", "c"] as const)("each page follows random operations at node %s",
   expect(await listAuditedActions()).toEqual(audited);
   expect(await readSleep()).toBe(asleepSince);
   await expectCurrentPages(done.join(", "));
-});
+}
 
-test("each page follows the death of a node, and operations without that node", async () => {
+/** Each page follows the death of a node, and operations without that node. */
+async function loseNode(): Promise<void> {
   await member("b").killAll();
   await waitForHealthy("a,c");
   const done = await operateRandomly(site, member("c"), keys, dice);
   expect(done).not.toEqual([]);
   await expectCurrentPages(done.join(", "));
-});
+}
 
-test("each page follows the loss of the quorum", async () => {
+/** Each page follows the loss of the quorum. */
+async function loseQuorum(): Promise<void> {
   await member("c").killAll();
   await waitForHealthy("a");
   await expect
     .poll(() => site.a.get("/v1/cluster"))
     .toMatchObject({ quorum: { available: false } });
   await expectCurrentPages("the loss of the quorum");
-});
+}
 
-test("each page follows the return of the nodes", async () => {
+/** Each page follows the return of the nodes. */
+async function bringNodesBack(): Promise<void> {
   await Promise.all(site.members.map((node) => node.start()));
   await waitForHealthy("a,b,c");
   await expectCurrentPages("the return of the nodes");
-});
+}
 
-test("every page says at once that a revocation or a suspension has ended its session", async () => {
+/** Every page says at once that a revocation or a suspension has ended its session. */
+async function endSessions(): Promise<void> {
   const expectEnded = async (account: Account) => {
     const isRefused = async () => {
       const headers = { authorization: `Bearer ${account.token}` };
@@ -271,4 +279,20 @@ test("every page says at once that a revocation or a suspension has ended its se
   await expectEnded(operator);
   await send("POST", "/v1/projects/acme/suspend", {});
   await expectEnded(customer);
-});
+}
+
+test(
+  "open pages follow changes and the deaths of nodes, until their sessions end",
+  async () => {
+    expectEachKind();
+    await pauseAndResume();
+    await fallAsleep();
+    await operateAt("b");
+    await operateAt("c");
+    await loseNode();
+    await loseQuorum();
+    await bringNodesBack();
+    await endSessions();
+  },
+  scaled(1_200_000),
+);
