@@ -12,7 +12,8 @@ import {
   toPath,
 } from "./manifest.mjs";
 
-const MAX_CI_MINUTES = 45;
+/** CI has 45 minutes, of which the setup, the checks and the demo take five. */
+const MAX_TEST_MINUTES = 40;
 /** `npm test` must pass without root, and with the demo's packages alone. */
 const QUICK_NEEDS = ["guests", "process"];
 
@@ -43,8 +44,8 @@ export function* checkSlices(entries) {
   for (const number of SLICES) {
     const seconds = estimate("quick") + estimate("system") + estimate(`slow ${number}`);
     const minutes = Math.ceil(seconds / 60);
-    if (minutes > MAX_CI_MINUTES) {
-      yield `${MANIFEST}: with slice ${number}, the tests of CI take ${minutes} minutes, but the limit is ${MAX_CI_MINUTES}; move a test to a shorter slice, or make a test cheaper`;
+    if (minutes > MAX_TEST_MINUTES) {
+      yield `${MANIFEST}: with slice ${number}, the tests of CI take ${minutes} minutes, but the limit is ${MAX_TEST_MINUTES}; move a test to a shorter slice, or make a test cheaper`;
     }
   }
   if (!SLICES.includes(readCounter())) {
