@@ -126,9 +126,7 @@ function reportText(report: GcReport): Output {
       : [unusableText(report.unusable)]),
     ...(report.evictions.length === 0 ? [] : [evictionsText(report)]),
     ...report.unanswered.map(({ node_id, reason }) => `no response from ${node_id}: ${reason}\n`),
-    ...(report.in_touch
-      ? []
-      : [`nothing is deleted now: ${report.held_back ?? "see `doctor`"}\n`]),
+    ...(report.in_touch ? [] : [`nothing is deleted now: ${report.held_back ?? "see `doctor`"}\n`]),
   ];
   return sections(...parts);
 }

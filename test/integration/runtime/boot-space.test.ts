@@ -33,9 +33,11 @@ test.each([
     };
     const input = on.bootOf(`boot-${memoryMib}-${usesBase}`, { ...guest, memoryMib });
     on.keep(await on.driver.makeSnapshot({ ...input, usesBase }, { withSpace }));
-    expect(boots).toHaveLength(1);
-    const { reservedBytes, usedBytes } = boots[0]!;
-    expect(usedBytes).toBeGreaterThan(reservedBytes / 4);
-    expect(usedBytes).toBeLessThan(reservedBytes);
+    // A template first boots its base, and then saves its own guest.
+    expect(boots).toHaveLength(usesBase ? 1 : 2);
+    for (const { reservedBytes, usedBytes } of boots) {
+      expect(usedBytes).toBeGreaterThan(reservedBytes / 4);
+      expect(usedBytes).toBeLessThan(reservedBytes);
+    }
   },
 );
