@@ -268,7 +268,7 @@ export class QemuHypervisor implements Hypervisor {
     vm.assertMappings = async () => {
       const { pid } = started.process.id;
       const mappings = readMaps(pid);
-      // A warm VM has moved to its sandbox's folder by now.
+      // A start that takes this VM from the pool renames its folder.
       await assertReadOnly(pid, vm.dir, started.access, mappings);
       await assertLayerMapped(pid, memory, mappings);
     };

@@ -1,5 +1,5 @@
 /** A daemon with real guests under a real memory limit, whose guests can take more than that. */
-import { afterEach, beforeEach, expect } from "vitest";
+import { afterAll, afterEach, beforeAll, expect } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../../support/daemon.ts";
 import { startWebDaemon } from "../../support/guest-daemon.ts";
 import { createMemoryCgroup } from "../../support/memory-cgroup.ts";
@@ -10,17 +10,20 @@ const LIMIT_MIB = 640;
 let cgroup: ReturnType<typeof createMemoryCgroup>;
 export let daemon: TestDaemon;
 
-/** Gives each test of the calling file a new daemon, because a used daemon leaves less memory. */
+/** Registers this setup's hooks in the calling test file. */
 export function useLimitedNode(): void {
-  beforeEach(async () => {
+  beforeAll(async () => {
     cgroup = createMemoryCgroup(LIMIT_MIB);
     ({ daemon } = await startWebDaemon([], { cgroup: cgroup.dir }));
   });
   afterEach(async () => {
-    const kills = cgroup.countKills();
+    expect(cgroup.countKills()).toBe(0);
+    for (const { sandbox_id } of await daemon.items("/v1/sandboxes"))
+      await daemon.request("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
+  });
+  afterAll(async () => {
     await daemon.remove();
     await cgroup.remove();
-    expect(kills).toBe(0);
   });
 }
 
