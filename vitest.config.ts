@@ -4,6 +4,7 @@ import { relative } from "node:path";
 import { configDefaults, defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { isTestFile, readManifest } from "./scripts/suites/manifest.mjs";
+import { EarlyFailuresReporter } from "./test/harness/early-failures-reporter.ts";
 import { ResultsReporter } from "./test/harness/results-reporter.ts";
 import { SEED } from "./test/support/seed.ts";
 import { scaled } from "./test/support/time-scale.ts";
@@ -67,7 +68,11 @@ export default defineConfig({
     // An emulated guest takes a whole core, so more files than cores would slow each other down.
     maxWorkers: Math.min(availableParallelism(), Math.ceil(totalmem() / BYTES_PER_FILE)),
     globalSetup: ["test/harness/setup-run.ts", "test/harness/setup-processes.ts"],
-    reporters: ["default", ...(results === undefined ? [] : [new ResultsReporter(results)])],
+    reporters: [
+      "default",
+      new EarlyFailuresReporter(),
+      ...(results === undefined ? [] : [new ResultsReporter(results)]),
+    ],
     coverage: { provider: "v8", include: ["src/**"], reporter: ["text-summary"] },
     sequence: { ...order, sequencer: LongestFirst },
     projects: [
