@@ -140,26 +140,38 @@ async function pruneSystem(): Promise<void> {
   expect(await listWaiting()).toEqual(expect.arrayContaining(waiting));
 }
 
-async function pullEverywhere(tag: string): Promise<string> {
+const list = async (path: string, key = "items") =>
+  ((await (await a.fetch(a.url, path, { headers })).json()) as Row)[key] as Row[];
+
+async function pull(tag: string): Promise<string> {
   putImage(registry, [await makeLayer("data", 20)], { tag });
   const image = `${registry.host}/app:${tag}`;
   await cli(a, "pull", image);
-  const get = async (path: string) =>
-    (await (await a.fetch(a.url, path, { headers })).json()) as Row;
+  return image;
+}
+
+/** Also waits for the replicas, because a node that makes a replica changes its free space. */
+async function untilOnBothNodes(image: string): Promise<void> {
   await waitFor("two holders", async () => {
-    const artifacts = (await get("/v1/artifacts"))["items"] as Row[];
-    const id = String(artifacts.find((one) => one["source_image_ref"] === image)?.["artifact_id"]);
-    const nodes = (await get(`/v1/artifacts/${id}/why`))["nodes"] as Row[];
+    const artifact = (await list("/v1/artifacts")).find((one) => one["source_image_ref"] === image);
+    const nodes = await list(`/v1/artifacts/${String(artifact?.["artifact_id"])}/why`, "nodes");
     return nodes.filter(({ holding }) => holding === "complete").length === 2;
   });
-  return image;
+  await waitFor("two replicas of each template", async () =>
+    (await list("/v1/templates")).every(
+      ({ replicas }) => (replicas as Row[]).filter(({ status }) => status === "READY").length === 2,
+    ),
+  );
 }
 
 /** An operator's prune frees and reports the copies of all nodes. */
 async function pruneAllNodes(): Promise<void> {
-  await cli(a, "cluster undrain b");
   await cli(a, "gc --build-cache");
-  await cli(a, "rmi", await pullEverywhere("pruned"));
+  // Nodes that both boot a base snapshot would exchange their bases later, during the measurement.
+  const image = await pull("pruned");
+  await cli(a, "cluster undrain b");
+  await untilOnBothNodes(image);
+  await cli(a, "rmi", image);
   await expectFreed([btrfs, ext4], 40, async () => {
     const report = JSON.parse(await cli(b, "gc --now --json")) as PruneReport;
     expect(report.unanswered).toEqual([]);
@@ -169,7 +181,8 @@ async function pruneAllNodes(): Promise<void> {
 
 /** `rmi` and the deletion of a volume work while the disks of all nodes are full. */
 async function deleteOnFullDisks(): Promise<void> {
-  const image = await pullEverywhere("full");
+  const image = await pull("full");
+  await untilOnBothNodes(image);
   await cli(a, "volume create data --size 16m");
   for (const disk of [btrfs, ext4]) await disk.fill(8 * MIB);
   await Promise.all([fillUntilReadOnly(a, btrfs, headers), fillUntilReadOnly(b, ext4, headers)]);
