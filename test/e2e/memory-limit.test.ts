@@ -2,7 +2,7 @@
 import { expect, it } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import { cli } from "../support/web-cluster.ts";
-import { daemon, fill, runLarge, sh, useLimitedNode } from "./setup/limited-node.ts";
+import { LIMIT_MIB, daemon, fill, runLarge, sh, useLimitedNode } from "./setup/limited-node.ts";
 
 useLimitedNode();
 
@@ -13,7 +13,9 @@ it("the sandbox that grows is paused with a reason, and finishes by itself", asy
     const sandbox = await daemon.get("/v1/sandboxes/hungry");
     return "memory_wait" in sandbox && sandbox;
   });
-  const reason = /node a nearly reached its memory limit of 640.* MiB, and this guest took \d+/;
+  const reason = RegExp(
+    `node a nearly reached its memory limit of ${LIMIT_MIB}.* MiB, and this guest took \\d+`,
+  );
   expect(paused).toMatchObject({ status: "RUNNING", pause_reason: expect.stringMatching(reason) });
   const late = sh("hungry", "echo waited");
   expect(await sh("quiet", "echo unharmed")).toBe("unharmed\n");
@@ -26,9 +28,9 @@ it("the sandbox that grows is paused with a reason, and finishes by itself", asy
 it("doctor and the node's size have the limit, and no sandbox may be larger", async () => {
   const { stdout } = await daemon.cli(["doctor"]);
   expect(stdout).toMatch(
-    /ok +memory limit +640.* MiB; with less than 128.* MiB free, the node pauses/,
+    RegExp(`ok +memory limit +${LIMIT_MIB}.* MiB; with less than 128.* MiB free, the node pauses`),
   );
-  expect(await daemon.get("/v1/nodes/self")).toMatchObject({ memory_bytes: 640 * 2 ** 20 });
+  expect(await daemon.get("/v1/nodes/self")).toMatchObject({ memory_bytes: LIMIT_MIB * 2 ** 20 });
   const refused = await daemon.cli(["sandbox", "run", "web", "--memory", "1g"]);
-  expect(refused.stderr).toMatch(/node a has 640.* MiB of memory/);
+  expect(refused.stderr).toMatch(RegExp(`node a has ${LIMIT_MIB}.* MiB of memory`));
 });

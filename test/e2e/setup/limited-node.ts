@@ -5,7 +5,8 @@ import { startWebDaemon } from "../../support/guest-daemon.ts";
 import { createMemoryCgroup } from "../../support/memory-cgroup.ts";
 import { cli } from "../../support/web-cluster.ts";
 
-const LIMIT_MIB = 640;
+/** Admits three idle guests, or a build, beside a daemon that has just started and takes 210 MiB. */
+export const LIMIT_MIB = 704;
 
 let cgroup: ReturnType<typeof createMemoryCgroup>;
 export let daemon: TestDaemon;
