@@ -39,6 +39,9 @@ const READ_CONTENT = `(() => {
   const each = (selector, change) => main.querySelectorAll(selector).forEach(change);
   // The graphs consist of measurements, and are loaded by a timer of their own.
   each("#graphs", (e) => e.remove());
+  // An open page keeps the log that it has read from a node that is now down.
+  if (/does not respond/.test(main.querySelector("[data-obstacle]")?.textContent))
+    each("sandbox-log", (e) => e.remove());
   each("time[datetime]", (e) => (e.textContent = e.dateTime));
   each("[data-until], [data-since]", (e) => (e.textContent = e.dataset.until ?? e.dataset.since));
   each("a[href]", (e) => e.append(" <" + e.getAttribute("href") + "> "));

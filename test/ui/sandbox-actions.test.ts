@@ -244,5 +244,7 @@ test("the page of a sandbox whose node has died says so, and offers only its del
   });
   await page.getByText("Its node a does not respond. The sandbox was running").waitFor();
   expect(await page.locator("#sandbox-head .acts a").allInnerTexts()).toEqual(["Delete"]);
+  await page.reload();
+  await page.locator("sandbox-log").getByText("The sandbox's node does not respond").waitFor();
   await page.close();
 });

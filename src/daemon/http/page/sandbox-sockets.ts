@@ -10,6 +10,7 @@ import type { Duplex } from "node:stream";
 import { WebSocketServer, type WebSocket } from "ws";
 import {
   errorText,
+  isAppError,
   type Clock,
   type Log,
   type Random,
@@ -46,6 +47,10 @@ const PING_MS = 20_000;
 const MESSAGE_BYTES = 4 * 1024 * 1024;
 /** Tells the page to reconnect, and keeps its shells. */
 const SERVICE_RESTART = 1_012;
+const SILENT_NODE = {
+  code: "peer_unreachable",
+  detail: "The sandbox's node does not respond. Trying again.",
+} as const;
 
 /** Ends connections whose client has silently gone. */
 function keepAlive(socket: WebSocket, clock: Clock): void {
@@ -178,6 +183,7 @@ export function createSandboxSockets(deps: {
         serve(socket, plan).catch((error: unknown) => {
           const fields = { sandbox_id: plan.sandboxId, error: errorText(error) };
           log.debug("a stream of a sandbox to the page has failed", fields);
+          if (isAppError(error, SILENT_NODE.code)) sendMessage(socket, { error: SILENT_NODE });
           socket.close();
         });
       });
