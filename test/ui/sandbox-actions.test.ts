@@ -245,6 +245,8 @@ test("the page of a sandbox whose node has died says so, and offers only its del
   await page.getByText("Its node a does not respond. The sandbox was running").waitFor();
   expect(await page.locator("#sandbox-head .acts a").allInnerTexts()).toEqual(["Delete"]);
   await page.reload();
-  await page.locator("sandbox-log").getByText("The sandbox's node does not respond").waitFor();
+  await expect
+    .poll(() => page.locator("sandbox-log [role=status]").textContent())
+    .toBe("The sandbox's node does not respond. Trying again.");
   await page.close();
 });
