@@ -53,11 +53,13 @@ it("a restored backup takes the original's space, and a bundle brings its base",
 
 it("restored templates share their memory with their snapshots again", async () => {
   const original = await startEmptyNode();
-  const names = ["one", "two"];
-  for (const name of names) {
+  // No base snapshot has the second size.
+  const sizes = { one: "128m", two: "200m" };
+  const names = Object.keys(sizes);
+  for (const [name, size] of Object.entries(sizes)) {
     const script = `${FILL}; busybox mkdir /tmp/www; ${SUM} >/tmp/www/index.html
       exec busybox httpd -f -p 8080 -h /tmp/www`;
-    const create = `tpl create-from-image --image builtin:busybox --name ${name} --memory 128m`;
+    const create = `tpl create-from-image --image builtin:busybox --name ${name} --memory ${size}`;
     const flags = `--expose-port 8080 --probe 8080 --env NAME=${name} --wait --cmd sh --arg=-ec --arg`;
     await cli(original, `${create} ${flags}`, script);
     await cli(original, `run -d --name ${name} ${name}`);

@@ -37,8 +37,8 @@ export interface SharedGuestSource extends StoredFileDeps {
 interface OpenedGuest {
   readonly description: Readonly<Record<string, number>>;
   readonly files: BundleFile[];
-  /** The digests of those files that are a template's memory packs. */
-  readonly templatePacks: readonly string[];
+  /** The digests of those files that are no link to a base snapshot's memory. */
+  readonly ownDigests: readonly string[];
 }
 
 /** @param describe returns the member's name and content, or undefined to leave the guest out */
@@ -53,10 +53,10 @@ async function* writeGuest(
     const { description, files: stored } = await source.layers.exportSnapshot(snapshot);
     for (const file of stored) opened.push(await openStoredFile(source, file, source.signal));
     const files = opened.map(({ part }) => part);
-    const templatePacks = files.flatMap(({ digest }, at) =>
-      stored[at]?.isOfTemplate === true ? digest : [],
+    const ownDigests = files.flatMap(({ digest }, at) =>
+      stored[at]?.isFullMemory === true ? [] : digest,
     );
-    return { description, files, templatePacks };
+    return { description, files, ownDigests };
   };
   try {
     const guest = await open().catch(() => source.signal?.throwIfAborted());
@@ -106,7 +106,7 @@ export async function* writeSharedGuests(
   for (const { template_id, artifact_id = "" } of listAncestors(descendants)) {
     const replica = source.findReplica(template_id);
     if (replica === undefined) continue;
-    yield* writeGuest(source, writer, replica, ({ description, files, templatePacks }) => {
+    yield* writeGuest(source, writer, replica, ({ description, files, ownDigests }) => {
       const guest: z.infer<typeof guestSchema> = {
         template_id,
         rootfs_digest: descendants.records.artifact.get(artifact_id)?.digest ?? "",
@@ -114,7 +114,7 @@ export async function* writeSharedGuests(
         frozen: describeFrozen(replica, { generation: 0, templateId: "" }, description, []),
         files,
       };
-      return templatePacks.some(writer.hasFile) ? [GUEST, guest] : undefined;
+      return ownDigests.some(writer.hasFile) ? [GUEST, guest] : undefined;
     });
   }
   for (const { name, dir } of source.listBases().filter(({ digest }) => writer.hasFile(digest))) {
