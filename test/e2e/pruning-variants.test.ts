@@ -167,7 +167,7 @@ async function untilOnBothNodes(image: string): Promise<void> {
 /** An operator's prune frees and reports the copies of all nodes. */
 async function pruneAllNodes(): Promise<void> {
   await cli(a, "gc --build-cache");
-  // Nodes that both boot a base snapshot would exchange their bases later, during the measurement.
+  // Only the node with btrfs boots the base snapshot, so no exchange of bases disturbs the measurement.
   const image = await pull("pruned");
   await cli(a, "cluster undrain b");
   await untilOnBothNodes(image);

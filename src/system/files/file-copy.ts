@@ -51,6 +51,10 @@ export async function copySparse(from: string, to: string, signal?: AbortSignal)
   } catch {
     // Filesystems refuse reflinks with various codes. Any other error occurs again below.
   }
+  await copyData(from, to, signal);
+}
+
+async function copyData(from: string, to: string, signal?: AbortSignal): Promise<void> {
   const source = await open(from);
   try {
     const { size, mode } = await source.stat();
@@ -68,6 +72,20 @@ export async function copySparse(from: string, to: string, signal?: AbortSignal)
   }
 }
 
+/** The name `to` never means a part of the file. */
+async function replaceByCopy(from: string, to: string, copy: typeof copyData): Promise<void> {
+  const scratch = `${to}.new`;
+  try {
+    await copy(from, scratch);
+    await commitFile(scratch, to);
+  } finally {
+    await rm(scratch, { force: true });
+  }
+}
+
+/** Replaces the file by a flushed copy that shares no blocks with it, and has holes for its zeros. */
+export const rewriteSparse = (path: string): Promise<void> => replaceByCopy(path, path, copyData);
+
 /** Creates a hard link, or a flushed copy if the file system cannot link the two paths. */
 export async function linkOrCopy(from: string, to: string): Promise<void> {
   try {
@@ -75,13 +93,6 @@ export async function linkOrCopy(from: string, to: string): Promise<void> {
   } catch (error) {
     const { code = "" } = error as NodeJS.ErrnoException;
     if (!["EXDEV", "EMLINK", "EPERM", "ENOTSUP", "ENOSYS"].includes(code)) throw error;
-    // The name must never mean a part of the file.
-    const scratch = `${to}.new`;
-    try {
-      await copySparse(from, scratch);
-      await commitFile(scratch, to);
-    } finally {
-      await rm(scratch, { force: true });
-    }
+    await replaceByCopy(from, to, copySparse);
   }
 }

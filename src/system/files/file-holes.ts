@@ -1,7 +1,9 @@
-/** Frees parts of a file in place. */
+/** Frees parts of a file. */
 import { open, type FileHandle } from "node:fs/promises";
 import { constants } from "node:os";
+import { keepsWholeExtents } from "../file-systems.ts";
 import { trySystem } from "../system-calls.ts";
+import { rewriteSparse } from "./file-copy.ts";
 import { listExtents } from "./file-extents.ts";
 
 /** FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE of <linux/falloc.h>. */
@@ -23,6 +25,7 @@ function* findZeroRuns(bytes: Buffer, zeros: Buffer): Generator<[offset: number,
 
 /** Turns runs of zeros into holes, if the file system can. Nothing may write the file meanwhile. */
 export async function freeZeros(path: string): Promise<void> {
+  if (await keepsWholeExtents(path)) return rewriteSparse(path);
   const [buffer, zeros] = [Buffer.allocUnsafe(READ_BYTES), Buffer.alloc(MIN_HOLE_BYTES)];
   const extents = await listExtents(path);
   const file = await open(path, "r+");
