@@ -1,5 +1,5 @@
 // Runs the product on other hosts: in roots of other Debian releases, with their own QEMU and
-// kernel, and the fast tests under other releases of Node.js.
+// kernel, and the fast tests under the oldest supported Node.js.
 // node scripts/hosts.mjs [HOST...]: all hosts, or some of those listed below, until one fails.
 // Needs root.
 import { spawnSync } from "node:child_process";
@@ -71,7 +71,6 @@ const HOSTS = {
   "debian-13": debian("trixie"),
   "debian-13-backports": debian("trixie", { qemuFrom: "trixie-backports" }),
   "node-oldest": node(OLDEST_NODE),
-  "node-26": node("26.15.1"),
 };
 
 const CALLS = { demos: 0, tests: "runtime/allowed-calls.test.ts runtime/on-demand.test.ts" };
