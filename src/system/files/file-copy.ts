@@ -72,7 +72,7 @@ async function copyData(from: string, to: string, signal?: AbortSignal): Promise
   }
 }
 
-/** The name `to` never means a part of the file. */
+/** Copies to a temporary name first, so that a crash never leaves an incomplete file at `to`. */
 async function replaceByCopy(from: string, to: string, copy: typeof copyData): Promise<void> {
   const scratch = `${to}.new`;
   try {

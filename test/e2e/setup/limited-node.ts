@@ -5,7 +5,7 @@ import { startWebDaemon } from "../../support/guest-daemon.ts";
 import { createMemoryCgroup } from "../../support/memory-cgroup.ts";
 import { cli } from "../../support/web-cluster.ts";
 
-/** Admits three idle guests, or a build, beside a daemon that has just started and takes 210 MiB. */
+/** Admits three idle guests, or a build, while the daemon still has the memory of its start. */
 export const LIMIT_MIB = 704;
 
 let cgroup: ReturnType<typeof createMemoryCgroup>;
